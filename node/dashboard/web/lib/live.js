@@ -1,6 +1,7 @@
 // The tab's stream of changes. It says when to ask again, and whether the answers are current.
 import { stream } from "./api.js";
 import { sleep, whileVisible } from "./loop.js";
+import { withStreamSlot } from "./slots.js";
 import { Store } from "./store.js";
 
 const SILENCE_MS = 12_000; // the server sends a line every 5 s
@@ -38,25 +39,29 @@ function receive(event) {
   if (event.changed) revision.set(revision.value + 1);
 }
 
-/** @param {AbortSignal} signal */
-async function listen(signal) {
+/**
+ * Throws when the stream ends. If it may not stay open, it returns after the first line, which always announces a change.
+ * @param {AbortSignal} signal @param {boolean} mayStayOpen
+ */
+async function listen(signal, mayStayOpen) {
   const silence = new AbortController();
   const watch = () => setTimeout(() => silence.abort(), SILENCE_MS);
   let watchdog = watch();
   const { batches } = await stream("/v1/changes", {}, AbortSignal.any([signal, silence.signal]));
   for await (const events of batches) {
     clearTimeout(watchdog);
-    watchdog = watch();
     events.forEach(receive);
+    if (!mayStayOpen && events.length > 0) return silence.abort();
+    watchdog = watch();
   }
+  throw new Error("the stream of changes has ended");
 }
 
 /** Returns the function that disconnects. */
 export const connect = () =>
   whileVisible(async (signal) => {
     while (!signal.aborted) {
-      await listen(signal).catch(() => {}); // any end of the stream means the same
-      if (!signal.aborted) enter("offline");
+      await withStreamSlot((mayStayOpen) => listen(signal, mayStayOpen)).catch(() => signal.aborted || enter("offline"));
       await sleep(RETRY_MS);
     }
   });

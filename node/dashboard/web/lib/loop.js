@@ -1,4 +1,4 @@
-// Work that repeats while the tab is visible. Browsers allow six HTTP/1.1 connections for all tabs, so a hidden one holds none.
+// Work that repeats while the tab is visible. A hidden tab holds no connection.
 
 /** @param {number} ms */
 export const sleep = (ms) => new Promise((resolve) => void setTimeout(resolve, ms));

@@ -3,6 +3,7 @@ import { Failure, stream } from "./api.js";
 import { useEffect, useState } from "./html.js";
 import { sleep, whileVisible } from "./loop.js";
 import { withParams } from "./router.js";
+import { withStreamSlot } from "./slots.js";
 
 const RETRY_MS = 2000;
 const RENDER_MS = 150; // a flood of lines is drawn only so often
@@ -17,12 +18,12 @@ const RENDER_MS = 150; // a flood of lines is drawn only so often
 export function useTail(route, params, sources = "") {
   const [result, setResult] = useState({});
 
-  /** @param {AbortSignal} signal */
-  async function read(signal) {
-    const { unanswered, batches } = await stream(route, params, signal);
+  /** @param {AbortSignal} signal @param {boolean} follow */
+  async function read(signal, follow) {
+    const { unanswered, batches } = await stream(route, { ...params, follow: Number(follow) }, signal);
     /** @type {Answer<R, "get">[]} */
     let data = [];
-    let timer = setTimeout(publish, RENDER_MS);
+    let timer = follow ? setTimeout(publish, RENDER_MS) : 0;
     function publish() {
       clearTimeout(timer);
       timer = 0;
@@ -30,7 +31,7 @@ export function useTail(route, params, sources = "") {
     }
     for await (const batch of batches) {
       data = data.concat(batch).slice(-params.tail);
-      timer ||= setTimeout(publish, RENDER_MS);
+      if (follow) timer ||= setTimeout(publish, RENDER_MS);
     }
     publish();
   }
@@ -39,8 +40,8 @@ export function useTail(route, params, sources = "") {
   async function keepReading(signal) {
     for (; !signal.aborted; await sleep(RETRY_MS)) {
       try {
-        await read(signal);
-        if (!params.follow) return;
+        if (!params.follow) return await read(signal, false);
+        await withStreamSlot((mayStayOpen) => read(signal, mayStayOpen));
       } catch (error) {
         if (!signal.aborted) setResult((last) => ({ ...last, error: Failure.from(error) }));
       }
