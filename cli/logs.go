@@ -275,7 +275,11 @@ func (c *console) showLine(line api.LogLine, o logsOptions) error {
 		text = p.dim(text)
 	}
 	if !o.noPrefix {
-		text = p.cyan(line.Service+"@"+line.Node) + " " + text
+		writer := line.Service
+		if line.Index > 0 {
+			writer = api.InstanceLabel(writer, &line.Index)
+		}
+		text = p.cyan(writer+"@"+line.Node) + " " + text
 	}
 	if !o.noPrefix || o.timestamps {
 		text = p.dim(c.clock(line.At)) + " " + text

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -79,8 +80,9 @@ func durationParam(r *http.Request, name string) (time.Duration, error) {
 
 func (q logQuery) searches() bool { return q.pattern != nil || !q.until.IsZero() }
 
+// matches searches the text that people see, because a colour code may be in the middle of it, and has digits and letters of its own.
 func (q logQuery) matches(at time.Time, text string) bool {
-	return (q.until.IsZero() || !at.After(q.until)) && (q.pattern == nil || q.pattern.MatchString(text))
+	return (q.until.IsZero() || !at.After(q.until)) && (q.pattern == nil || q.pattern.MatchString(words.Clean(text)))
 }
 
 func (q logQuery) values() url.Values {

@@ -1,6 +1,9 @@
 package server
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"net/url"
 	"slices"
 	"testing"
 	"time"
@@ -60,6 +63,16 @@ func TestLogsAreMergedByTimeAndNode(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("tail %d: %q, want %q", tail, got, want)
+		}
+	}
+}
+
+func TestLogSearchIgnoresColourCodes(t *testing.T) {
+	const line = "\x1b[31mERROR\x1b[0m disk full\r"
+	for pattern, want := range map[string]bool{"error disk": true, "^ERROR": true, "full$": true, "31": false, "0m": false} {
+		q, err := parseLogQuery(httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/logs?grep="+url.QueryEscape(pattern), nil))
+		if got := q.matches(time.Time{}, line); err != nil || got != want {
+			t.Errorf("%q matches: %t, %v", pattern, got, err)
 		}
 	}
 }

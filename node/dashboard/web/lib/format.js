@@ -68,11 +68,11 @@ export const label = (code) => code.charAt(0).toUpperCase() + code.slice(1).repl
 export const command = (words, system) => `isonomia ${words}${system === "default" ? "" : ` --system ${system}`}`;
 
 /**
- * Removes a terminal's colour and cursor codes.
+ * Removes a terminal's colour and cursor codes and its links, as the node does before it searches a log.
  * @param {string} text
  */
 // eslint-disable-next-line no-control-regex
-export const plain = (text) => text.replace(/\x1b\[[0-9;?]*[A-Za-z]/g, "");
+export const plain = (text) => text.replace(/\x1b(\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(\x07|\x1b\\)|.)?/g, "");
 
 /**
  * Reports whether each word of the search is in one of the texts.

@@ -2,23 +2,24 @@
 import { Search } from "../components/controls.js";
 import { icon } from "../components/icon.js";
 import { empty, loaded, partial } from "../components/page.js";
-import { commandLine } from "../components/text.js";
-import { clock, command, count, moment, plain } from "../lib/format.js";
+import { commandLine, indexMark } from "../components/text.js";
+import { clock, command, count, day, moment, plain } from "../lib/format.js";
 import { h, html, useLayoutEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { now } from "../lib/live.js";
+import { useQuery } from "../lib/query.js";
 import { useParam } from "../lib/router.js";
 import { useTail } from "../lib/tail.js";
 
 const MAX_LINES = 500;
 const NEAR_END = 24; // pixels
 
-/** @param {Api["LogLine"]} line @param {string} pattern */
-function logLine({ at, node, stream, text }, pattern) {
+/** @param {Api["LogLine"]} line @param {string} pattern @param {boolean} hasReplicas */
+function logLine({ at, node, index, stream, text }, pattern, hasReplicas) {
   const parts = pattern ? plain(text).split(new RegExp(`(${pattern})`, "i")) : [plain(text)];
   return html`
     <div class="log-line" data-stream=${stream}>
-      <time title="${moment(at)}, ${stream}">${clock(at)}</time>
-      <span class="muted">${node}</span>
+      <time title="${moment(at)}, ${stream}">${day(at)} ${clock(at)}</time>
+      <span class="muted">${node}${indexMark(index ?? (hasReplicas ? 0 : undefined))}</span>
       <span class="grow">${parts.map((part, i) => (i % 2 ? h("mark", null, part) : part))}</span>
     </div>
   `;
@@ -26,9 +27,9 @@ function logLine({ at, node, stream, text }, pattern) {
 
 /**
  * Stays at the end. While the user reads further up, the lines stand still.
- * @param {{lines: Api["LogLine"][], pattern: string}} props
+ * @param {{lines: Api["LogLine"][], pattern: string, hasReplicas: boolean}} props
  */
-function Lines({ lines, pattern }) {
+function Lines({ lines, pattern, hasReplicas }) {
   /** @type {Ref<HTMLElement>} */
   const ref = useRef(null);
   const [held, hold] = useState(/** @type {typeof lines | null} */ (null));
@@ -38,7 +39,7 @@ function Lines({ lines, pattern }) {
   }, [held, lines]);
   /** @param {{currentTarget: HTMLElement}} event */
   const scroll = ({ currentTarget: box }) => hold(box.scrollHeight - box.scrollTop - box.clientHeight > NEAR_END ? shown : null);
-  const rows = useMemo(() => shown.map((line) => logLine(line, pattern)), [shown, pattern]);
+  const rows = useMemo(() => shown.map((line) => logLine(line, pattern, hasReplicas)), [shown, pattern, hasReplicas]);
   return html`
     <div class="log-frame">
       <div class="card log" role="log" aria-live="off" aria-label="Output" tabindex="0" ref=${ref} onScroll=${scroll}>
@@ -61,6 +62,9 @@ export function Logs({ system, service, instances }) {
     { system, service, node, grep, until, brief: 1, tail: MAX_LINES, follow: Number(!until) },
     nodes.join(),
   );
+  // Only the replicas of a Compose service have a log each.
+  const isCompose = useQuery("/v1/systems").data?.systems.some((each) => each.system === system && each.compose);
+  const hasReplicas = Boolean(isCompose) && instances.some(({ index }) => index !== undefined);
   const toggle = () => setUntil(until ? "" : new Date(now.value + 1000).toISOString());
   /** @param {Typing} event */
   const choose = (event) => setNode(event.currentTarget.value);
@@ -80,7 +84,7 @@ export function Logs({ system, service, instances }) {
         </span>
         <button class="button" onClick=${toggle}>${icon(until ? "play" : "circle-pause")}${until ? "Follow" : "Pause"}</button>
       </div>
-      ${loaded(log, (lines) => (lines.length > 0 ? h(Lines, { key: [grep, node, until].join(), lines, pattern: grep }) : nothing))}
+      ${loaded(log, (lines) => (lines.length > 0 ? h(Lines, { key: [grep, node, until].join(), lines, pattern: grep, hasReplicas }) : nothing))}
       ${partial(log.unanswered)}${commandLine(command(`logs ${service} --follow`, system))}
     </div>
   `;
