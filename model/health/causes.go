@@ -56,8 +56,8 @@ func (e *problemChecker) assignRootCauses() {
 // causeOf returns the direct cause of p, or nil if none is known.
 func (q causeFinder) causeOf(p Problem) *Problem {
 	switch p.Code {
-	case NodeDown:
-		return q.findResourceShortage(p.Node, Memory, Processor)
+	case NodeStarved: // the shortage may have brought the node down, but the user has to deal with the dead node first
+		return q.findProblem(problemKey{node: p.Node}, NodeDown)
 	case QuorumAtRisk:
 		return firstProblem(slices.Sorted(slices.Values(q.seen.Voters)), q.findNodeDownProblem)
 	case ServiceUnavailable, ServiceWaiting, InstancesMissing:

@@ -141,13 +141,13 @@ func (e *problemChecker) checkResourceShortage(n state.Node, heard HeardPressure
 		signs = append(signs, largestConsumerAdvice[r])
 	}
 	isHogged := isStolen || r == Processor && largest.Work == ServiceWork && largest.CPU >= heard.Cores/2
-	if r != Memory && (!isHogged || span < cpuHogWarningAfter) {
+	if r != Memory && !n.Down && (!isHogged || span < cpuHogWarningAfter) {
 		p.Severity = Info
 	}
 	lacks := map[Resource]string{Memory: "memory", Processor: "CPU time", Disk: "disk throughput"}[r]
 	what := n.Name + " is short of " + lacks
 	if n.Down {
-		what = n.Name + " is down, and was short of " + lacks + " at the time of its last report"
+		what = n.Name + " was short of " + lacks + " at the time of its last report"
 	}
 	p.Message = withReason(what, strings.Join(signs, "; "))
 	e.addProblem(p)

@@ -81,6 +81,7 @@ func TestStarvedNodes(t *testing.T) {
 	const (
 		step    = 15 * time.Second
 		starved = "node_starved/n3"
+		dead    = "node_down/n3"
 		out     = "instance_unhealthy/db/n3 service_unavailable/db<instance_unhealthy/db/n3"
 	)
 	db := Consumer{Work: ServiceWork, System: "default", Service: "db", CPU: 0.1, Memory: 100 << 20}
@@ -114,7 +115,9 @@ func TestStarvedNodes(t *testing.T) {
 		"a kill long ago":    {kills: []Kill{{Victim: db, Age: 5 * time.Minute}}},
 		"a build has failed": {kills: []Kill{{Victim: Consumer{Work: BuildWork}}}},
 		"then it fell silent": {stalls: []Stalls{thrashing}, happens: func(s *scene) { s.Down("n3") }, says: "at the time of its last report",
-			want: "node_down/n3<" + starved + " " + starved + " quorum_at_risk<" + starved + " service_unavailable/db<" + starved},
+			want: dead + " " + starved + "<" + dead + " quorum_at_risk<" + dead + " service_unavailable/db<" + dead},
+		"it was busy when it died": {stalls: repeated(4, busy), happens: func(s *scene) { s.Down("n3") }, says: "n3 was short of CPU time",
+			want: dead + " " + starved + "<" + dead + " quorum_at_risk<" + dead + " service_unavailable/db<" + dead},
 		"an old report": {stalls: repeated(3, thrashing), happens: func(s *scene) { s.seen.Now = s.seen.Now.Add(3 * time.Minute) }},
 	} {
 		t.Run(name, func(t *testing.T) {
