@@ -41,14 +41,20 @@ func (c *console) withAlerts(run func(*cobra.Command, *api.Client, api.Alerts, [
 }
 
 func renderAlerts(all api.Alerts, now time.Time, p painter, width int) string {
-	var b strings.Builder
-	problems := make([]api.Problem, len(all.Alerts))
-	for i, a := range all.Alerts {
-		problems[i] = a.Problem
+	var b, ended strings.Builder
+	var open []api.Alert
+	var problems []api.Problem
+	for _, a := range all.Alerts {
+		if a.Status == api.AlertClearing || a.Status == api.AlertResolved { // its advice no longer applies
+			what := strings.Join(slices.DeleteFunc([]string{a.Code, a.System, a.Service, a.Node, a.Subject}, func(part string) bool { return part == "" }), " ")
+			fmt.Fprintf(&ended, "%s  %s: %s\n", oneLine(a.ID), oneLine(what), oneLine(alertStatus(a)))
+			continue
+		}
+		open, problems = append(open, a), append(problems, a.Problem)
 	}
 	for _, g := range api.GroupByCause(problems) {
 		for _, i := range g.Members {
-			a, margin := all.Alerts[i], ""
+			a, margin := open[i], ""
 			if a.Cause != nil {
 				a.Cause, margin = nil, "    " // the cause is printed above, so only indent this alert
 			}
@@ -60,7 +66,11 @@ func renderAlerts(all api.Alerts, now time.Time, p painter, width int) string {
 			b.WriteString("\n")
 		}
 	}
-	text := cmp.Or(b.String(), "No alerts.\n\n") + renderAlertReceivers(all.Receivers, now, p, width)
+	text := cmp.Or(b.String(), "No alerts.\n\n")
+	if ended.Len() > 0 {
+		text = cmp.Or(b.String(), "No open alerts.\n\n") + p.bold("Ended:") + "\n" + ended.String() + "\n"
+	}
+	text += renderAlertReceivers(all.Receivers, now, p, width)
 	if len(all.Silences) > 0 {
 		text += "\n" + renderSilences(all.Silences, now, p, width)
 	}

@@ -33,3 +33,16 @@ func TestMisplacedReceiverURLsAreNotRepeated(t *testing.T) {
 		}
 	}
 }
+
+func TestEndedAlertsAreListedApart(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	n.answer("GET /v1/alerts", api.Alerts{Alerts: []api.Alert{
+		{ID: "a", Status: api.AlertClearing, Code: "node_down", Node: "n2", Message: "n2 is down", Hint: "isonomia restore --take-over"},
+		{ID: "b", Status: api.AlertResolved, Code: "site_slow", System: "shop", Service: "web", Owed: []string{"ops"}},
+	}})
+	want := "No open alerts.\n\nEnded:\na  node_down n2: clearing\nb  site_slow shop web: resolved; not yet told: ops\n\n"
+	if got := invoke(t, n, []string{"alerts"}).out; !strings.HasPrefix(got, want) {
+		t.Errorf("got %q", got)
+	}
+}

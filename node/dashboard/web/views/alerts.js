@@ -1,19 +1,32 @@
 import { table } from "../components/lists.js";
 import { empty, loaded, PageHeader, section } from "../components/page.js";
-import { problemList } from "../components/problems.js";
+import { problemList, subject } from "../components/problems.js";
 import { remedyList } from "../components/remedies.js";
 import { badge, status } from "../components/status.js";
-import { dotted, tag, time } from "../components/text.js";
+import { dotted, nodeName, tag, time } from "../components/text.js";
 import { label } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 
 const FIRST_ALERTS = 50;
 
+/** @param {Api["Alert"]} alert */
+const hasEnded = ({ status }) => status === "clearing" || status === "resolved";
+
+/** Their advice is left out, because it no longer applies. @param {Api["Alert"][]} alerts */
+const endedTable = (alerts) =>
+  table(alerts, [
+    ["Problem", ({ code }) => html`<strong>${label(code)}</strong>`],
+    ["Status", (alert) => status(alert.status)],
+    ["Of", (alert) => dotted(subject(alert), alert.node && nodeName(alert.node), alert.subject)],
+    ["Began", ({ since }) => time(since)],
+    ["Not yet told", ({ owed }) => owed?.join(", ")],
+  ]);
+
 /** @param {Api["Alert"][]} alerts */
 function alertList(alerts) {
   if (alerts.length === 0) {
-    return empty("circle-check", "No alerts", "A problem that persists becomes an alert, which is sent to the receivers.");
+    return empty("circle-check", "No open alerts", "A problem that persists becomes an alert, which is sent to the receivers.");
   }
   return problemList(alerts, FIRST_ALERTS, (alert) => [
     badge(alert.status),
@@ -66,7 +79,8 @@ export const Alerts = ({ overview }) => [
   h(PageHeader, { title: "Alerts", about: "Problems that persist, and who is notified of them." }),
   remedyList(overview.systems),
   loaded(useQuery("/v1/alerts"), ({ alerts, receivers, silences }) => [
-    section("Open", alertList(alerts)),
+    section("Open", alertList(alerts.filter((alert) => !hasEnded(alert)))),
+    alerts.some(hasEnded) && section("Ended", endedTable(alerts.filter(hasEnded))),
     section("Receivers", receiverTable(receivers)),
     silences.length > 0 && section("Silences", silenceTable(silences)),
   ]),
