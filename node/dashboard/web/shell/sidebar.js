@@ -2,6 +2,7 @@ import { icon } from "../components/icon.js";
 import { bounded } from "../components/lists.js";
 import { look, sign, status } from "../components/status.js";
 import { tag } from "../components/text.js";
+import { count } from "../lib/format.js";
 import { h, html, useEffect, useState } from "../lib/html.js";
 import { connection } from "../lib/live.js";
 import { useQuery } from "../lib/query.js";
@@ -66,6 +67,14 @@ export function Sidebar({ overview, path, jump }) {
             <img src="mark.svg" alt="" width="24" height="24" />
             Isonomia
           </a>
+          ${
+            urgent[0] &&
+            html`
+              <a class="badge problem-count" data-tone=${look(urgent[0].severity).tone} href="#/" onClick=${() => setOpen(false)}>
+                ${sign(urgent[0].severity, "")}${count(urgent.length, "problem")}
+              </a>
+            `
+          }
           <button class="icon-button menu-button" aria-label="Menu" aria-expanded=${open} onClick=${() => setOpen(!open)}>
             ${icon(open ? "x" : "menu")}
           </button>
