@@ -82,12 +82,13 @@ func (n *Server) postSequence(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := n.outliveClient(r.Context())
 	defer cancel()
 	out, handler := newLines(w), n.handler()
+	_ = out.rc.Flush() // a browser silently repeats a request whose connection breaks before the answer's headers
 	var ready stepPrecondition
 	release := func() {}
 	for i, step := range req.Steps {
 		result := n.performStepWhenReady(ctx, ready, func() api.StepResult { return performSequenceStep(handler, r.Clone(ctx), step) })
 		if result.Failure != nil && ctx.Err() != nil {
-			result.Failure = &api.Error{Code: api.CodeUnreachable, Message: "the agent of " + n.cluster.Name + " has stopped", Hint: "Run the command again."}
+			result.Failure = &api.Error{Code: api.CodeUnreachable, Message: "the agent of " + n.cluster.Name + " has stopped", Hint: "The request may still have taken effect. See isonomia status and isonomia events before you repeat it."}
 		}
 		release()
 		release = n.holdForDeletion(ctx, req.Steps[i:], result)
