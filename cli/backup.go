@@ -122,7 +122,7 @@ func newBackupStatusCommand(c *console) *cobra.Command {
 			"destination).\n\n" +
 			"VERIFIED is the last test restore of any copy. PROVEN is the last restore drill, which restores the data from a remote and\n" +
 			"starts the application on it. RESTORES IN is the time that the restore took in the last drill or, without a drill, in the\n" +
-			"last test restore.",
+			"last test restore. SURVIVES ITS NODE names the best copy that would be left if the data's node were lost now.",
 		Example: "  isonomia backup status\n  isonomia backup status --json | jq '.[] | select(.last_offsite == null)'",
 		Args:    noArguments,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
@@ -145,9 +145,6 @@ func newBackupStatusCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// backupProblemPrefixes match the codes of the problems that could prevent a recovery from backups.
-var backupProblemPrefixes = []string{"backup_", "remote_", "snapshot_", "drill_", "data_", "recovery_key_"}
-
 func showBackupProblems(ctx context.Context, c *console, client *api.Client, system string) error {
 	remotes, err := client.Remotes(ctx)
 	if err != nil {
@@ -159,8 +156,7 @@ func showBackupProblems(ctx context.Context, c *console, client *api.Client, sys
 	}
 	all, err := client.Overview(ctx, false)
 	problems := slices.DeleteFunc(all.Problems, func(p api.Problem) bool {
-		return system != "" && p.System != "" && p.System != system ||
-			!slices.ContainsFunc(backupProblemPrefixes, func(prefix string) bool { return strings.HasPrefix(p.Code, prefix) })
+		return system != "" && p.System != "" && p.System != system || !api.ConcernsBackups(p.Code)
 	})
 	fmt.Fprint(c.out, c.addContextToHintCommands(renderProblems(problems, system, c.now(), c.paint(), c.wrapWidth())))
 	return err
@@ -193,20 +189,44 @@ func renderBackupStatus(list []api.BackupStatus, now time.Time, p painter, width
 		return duration(time.Duration(*seconds * float64(time.Second)))
 	}
 	var t table
-	t.head(p, "SYSTEM", "SERVICE", "SNAPSHOT", "VERIFIED", "PROVEN", "RESTORES IN", "AGE OFF-SITE")
+	t.head(p, "SYSTEM", "SERVICE", "SNAPSHOT", "VERIFIED", "PROVEN", "RESTORES IN", "AGE OFF-SITE", "SURVIVES ITS NODE")
 	for _, s := range list {
+		offsite := cell{}
 		var copies []string
 		for _, r := range s.Remotes {
 			text := r.Remote + ": " + span(r.AgeSeconds, "no copy")
 			if r.Bad != 0 {
 				text += fmt.Sprintf(" (snapshot %d there is bad)", r.Bad)
 			}
+			if r.Doubt != "" {
+				text, offsite = text+" ("+r.Doubt+")", cell{"", p.red}
+			}
 			copies = append(copies, text)
 		}
-		t.row(plain(s.System), plain(cmp.Or(s.Label, s.Service)), timeAgoOrNeverCell(now, s.LastSnapshot, p), timeAgoOrNeverCell(now, s.LastVerified, p), timeAgoOrNeverCell(now, s.LastProven, p),
-			plain(span(s.RestoreSeconds, "-")), plain(cmp.Or(strings.Join(copies, ", "), "not backed up")))
+		offsite.text = cmp.Or(strings.Join(copies, ", "), "not backed up")
+		verified, proven := timeAgoOrNeverCell(now, s.LastVerified, p), timeAgoOrNeverCell(now, s.LastProven, p)
+		if s.BadSnapshot != 0 {
+			verified = cell{fmt.Sprintf("snapshot %d is bad", s.BadSnapshot), p.red}
+		}
+		if d := s.FailedDrill; d != nil {
+			proven = cell{string(d.Verdict) + " " + ago(now, d.At) + " ago", p.red}
+		}
+		t.row(plain(s.System), plain(cmp.Or(s.Label, s.Service)), timeAgoOrNeverCell(now, s.LastSnapshot, p), verified, proven,
+			plain(span(s.RestoreSeconds, "-")), offsite, survivalCell(s.Survival, now, p))
 	}
 	return t.render(width)
+}
+
+func survivalCell(s *api.Survival, now time.Time, p painter) cell {
+	switch {
+	case s == nil:
+		return plain("-")
+	case !s.Survives:
+		return cell{"no", p.red}
+	case s.AsOf.IsZero():
+		return plain(s.Copy)
+	}
+	return plain(s.Copy + ", " + ago(now, s.AsOf) + " old")
 }
 
 func timeAgoOrNeverCell(now time.Time, t *time.Time, p painter) cell {

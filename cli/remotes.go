@@ -259,7 +259,7 @@ func renderRemotes(list []api.Remote, now time.Time, p painter, width int) strin
 		if r.LimitRate > 0 {
 			rate = byteSize(r.LimitRate) + "/s"
 		}
-		t.row(plain(r.Name), plain(r.URL), plain(access), plain(duration(r.Keep)), plain(lock), plain(rate), last, cell{cmp.Or(r.Failure, r.Damage), p.red})
+		t.row(plain(r.Name), plain(r.URL), plain(access), plain(duration(r.Keep)), plain(lock), plain(rate), last, cell{cmp.Or(r.Problem, r.Failure, r.Damage), p.red})
 	}
 	return t.render(width)
 }

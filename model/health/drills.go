@@ -21,8 +21,7 @@ func (e *problemChecker) checkRestoreDrills(r state.InstanceSpec) {
 		add(Problem{Code: code, Subject: remote, Since: since, Hint: "isonomia drill " + r.Service + " --remote " + remote,
 			Message: withReason(fmt.Sprintf("the restore drill of %s from remote %s %s", r.Service, remote, what), reason)})
 	}
-	isWatched := every > 0 || !record.Incidental // without scheduled restore drills, do not report shrinking data: it may be a cache that shrinks normally
-	if shrink := drills.Shrink(record); shrink != "" && isWatched {
+	if shrink := drills.Shrink(record); shrink != "" && drills.ReportsShrink(e.s, r.CustodyKey()) {
 		add(Problem{Code: DataShrunk, Message: withReason("the data of "+r.Service+" has shrunk between restore drills", shrink) + e.describeLastGoodBackup(record) + "; if the data was deleted on purpose, accept the smaller size",
 			Hint: "isonomia drill " + r.Service + " --accept-shrink"})
 	}

@@ -56,7 +56,7 @@ type RemoteConfig struct {
 	Lock     time.Duration  `cbor:"5,keyasint,omitempty"` // how long the storage provider protects objects from deletion; 0 means no lock
 	Rate     int64          `cbor:"6,keyasint,omitempty"` // upload limit in bytes per second; 0 means no limit
 	ReadOnly ReadOnlyReason `cbor:"7,keyasint,omitempty"` // empty if this cluster writes to the remote
-	Since    time.Time      `cbor:"8,keyasint"`           // when the remote was added, or ReadOnly last changed
+	Since    time.Time      `cbor:"8,keyasint"`           // when the remote was added, or URL or ReadOnly last changed
 	// Owner identifies this cluster as the remote's writer. It is random, because a recovered cluster has the same id as the original.
 	Owner string `cbor:"9,keyasint,omitempty"`
 	// KeyHolders is a fingerprint of who could read the backups (plan.KeyHolders) when the newest encryption key was created.

@@ -25,6 +25,8 @@ type Remote struct {
 	LastBackup *time.Time    `json:"last_backup"` // time of this cluster's last backup; null if there is none
 	Failure    string        `json:"failure,omitempty"`
 	Damage     string        `json:"damage,omitempty"`
+	// Problem is Failure or Damage, or else says that restore drills from the remote have failed. It is absent if nothing is known to be wrong.
+	Problem string `json:"problem,omitempty"`
 	// Traffic is the traffic of the current month, and TrafficBefore is the traffic of the previous month.
 	Traffic       RemoteTraffic `json:"traffic,omitzero"`
 	TrafficBefore RemoteTraffic `json:"traffic_before,omitzero"`
@@ -128,8 +130,8 @@ type BackupSnapshot struct {
 	Verified   bool      `json:"verified"`
 }
 
-// BackupStatus is a row of GET /v1/backup/status, for one volume or database. A time is null if the event has never happened. Snapshots that failed
-// verification are ignored.
+// BackupStatus is a row of GET /v1/backup/status, for one volume or database. A time is null if the event has never happened. The times ignore
+// snapshots that failed verification, copies that are in doubt, and remotes that were removed.
 type BackupStatus struct {
 	System         string        `json:"system"`
 	Service        string        `json:"service"`
@@ -141,6 +143,28 @@ type BackupStatus struct {
 	Remotes        []OffsiteCopy `json:"remotes"` // empty if the model sets offsite = false
 	// Label is the service's display name, as in Instance.
 	Label string `json:"label,omitempty"`
+	// BadSnapshot is the number of the newest snapshot, if it failed its verification.
+	BadSnapshot uint64 `json:"bad_snapshot,omitempty"`
+	// FailedDrill is the newest restore drill that did not pass, until a later one passes on the same remote.
+	FailedDrill *FailedDrill `json:"failed_drill,omitempty"`
+	// Survival is absent only from the answer of an earlier release.
+	Survival *Survival `json:"survival,omitempty"`
+}
+
+// FailedDrill is a restore drill that failed, or found that the data has shrunk. The problem drill_failed or data_shrunk has the details.
+type FailedDrill struct {
+	Verdict DrillVerdict `json:"verdict"`
+	Remote  string       `json:"remote"`
+	At      time.Time    `json:"at"`
+	Message string       `json:"message"` // the verdict in a few words
+}
+
+// Survival says what would be left of a service's data if its node were lost now, with its disk.
+type Survival struct {
+	Survives bool   `json:"survives"`
+	Copy     string `json:"copy,omitempty"` // the best copy that would be left, as in "snapshot on n2"
+	// AsOf is the time of that copy's data. Later writes would be lost. It is absent for a replica, which has all writes.
+	AsOf time.Time `json:"as_of,omitzero"`
 }
 
 // OffsiteCopy is the newest snapshot of a service's data on one backup remote.
@@ -150,6 +174,8 @@ type OffsiteCopy struct {
 	AgeSeconds *float64 `json:"age_seconds"` // age of the data in the snapshot
 	// Bad is the number of a newer snapshot on the remote that failed its verification.
 	Bad uint64 `json:"bad,omitempty"`
+	// Doubt says why the copy may be impossible to restore, such as a failed restore drill.
+	Doubt string `json:"doubt,omitempty"`
 }
 
 // Remotes lists the cluster's backup remotes.

@@ -3,6 +3,8 @@ package api
 import (
 	"context"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -18,6 +20,14 @@ type Problem struct {
 	Hint     string    `json:"hint,omitempty"` // a command that may fix the problem, ready to paste
 	// Cause is the root problem that caused this one, if one is known. A root problem never has a Cause of its own.
 	Cause *Problem `json:"cause,omitempty"`
+	// Backup is set if the problem could prevent a recovery from snapshots or backups. isonomia backup status shows these problems.
+	Backup bool `json:"backup,omitempty"`
+}
+
+// ConcernsBackups reports whether the problems with a code could prevent a recovery from snapshots or backups.
+func ConcernsBackups(code string) bool {
+	prefixes := []string{"archive_", "backup_", "copies_", "data_", "drill_", "recovery_key_", "remote_", "snapshot_"}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(code, prefix) })
 }
 
 // Severities of a Problem.

@@ -21,9 +21,9 @@ import (
 )
 
 func (n *Server) getBackupRemotes(*http.Request) (any, error) {
-	out := []api.Remote{}
-	for _, r := range n.cluster.State().Remotes.All() {
-		out = append(out, backup.Describe(r))
+	out, s := []api.Remote{}, n.cluster.State()
+	for _, r := range s.Remotes.All() {
+		out = append(out, backup.Describe(s, r))
 	}
 	return out, nil
 }
@@ -64,7 +64,7 @@ func (n *Server) deleteBackupRemote(r *http.Request) (any, error) {
 		return nil, err
 	}
 	n.cfg.Emit(api.Event{Kind: api.EventBackup, By: access.Asker(r.Context(), ""), Message: fmt.Sprintf("backup remote %s was removed; its backups remain in %s", remote.Name, remote.URL)})
-	return backup.Describe(remote), nil
+	return backup.Describe(s, remote), nil
 }
 
 func (n *Server) listBackups(ctx context.Context, remote string) ([]api.Backup, error) {

@@ -80,7 +80,7 @@ func TestUnreadableStateStopsNoOther(t *testing.T) {
 		s.snapshot("a")
 		pass(time.Minute)
 		s.wantSnapshots("a3 b2")
-		if failure := Describe(s.far()).Failure; failure != "" {
+		if failure := Describe(&state.State{}, s.far()).Failure; failure != "" {
 			t.Error(failure)
 		}
 	})
@@ -223,7 +223,7 @@ func TestDamageHeals(t *testing.T) {
 					s.do(state.TaskPruneDamaged, "")
 					pass(time.Minute)
 				}
-				if r := Describe(s.far()); r.Damage+r.Failure != "" {
+				if r := Describe(&state.State{}, s.far()); r.Damage+r.Failure != "" {
 					t.Errorf("%+v", r)
 				}
 			})

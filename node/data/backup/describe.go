@@ -18,11 +18,15 @@ import (
 const maxNamesShown = 20
 
 // Describe converts a backup remote to its API form.
-func Describe(r state.Remote) api.Remote {
+func Describe(s *state.State, r state.Remote) api.Remote {
 	out := api.Remote{Name: r.Name, URL: r.URL, Keep: r.Keep, Lock: r.Lock, LimitRate: r.Rate, ReadOnly: !r.Writable(), LastBackup: timeOrNil(r.Last.At), Damage: r.Damage.Message}
 	out.Traffic, out.TrafficBefore = api.RemoteTraffic(r.Traffic), api.RemoteTraffic(r.TrafficBefore)
 	if r.Writable() {
 		out.Failure = cmp.Or(r.Tasks[state.TaskBackup].Failure.Message, r.Tasks[state.TaskPrune].Failure.Message, r.Tasks[state.TaskCheck].Failure.Message)
+	}
+	out.Problem = cmp.Or(out.Failure, out.Damage)
+	if n := failedRestores(s, r.Name); n > 0 && out.Problem == "" {
+		out.Problem = "the restore of " + countWithNoun(n, "service") + " failed in a drill"
 	}
 	return out
 }
@@ -78,33 +82,6 @@ func UndeployedStates(s *state.State) (all []state.Instance) {
 		}
 	}
 	return all
-}
-
-// Status reports when an instance's data was last snapshotted, verified and copied to each backup remote.
-func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
-	component := snapshots.BackedUpIn(s, r.CustodyKey())
-	newest, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Bad() })
-	out := api.BackupStatus{System: r.System, Service: r.Service, LastSnapshot: timeOrNil(newest.At), Remotes: []api.OffsiteCopy{}}
-	verified, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Proven.IsZero() })
-	drill, drilled := s.Drills.At(r.CustodyKey()).LastPassed()
-	out.LastVerified = timeOrNil(slices.MaxFunc([]time.Time{verified.Proven, drill.At}, time.Time.Compare))
-	if restored := drilled && drill.Reason == ""; restored { // a restore drill that passed with a Reason only read the files, without restoring them
-		out.LastProven, out.RestoreSeconds = timeOrNil(drill.At), secondsPointer(drill.Restore)
-	} else if onlyRead := types.HasPlainFiles(verified.Type) && verified.Verification.Reason != ""; !onlyRead && verified.Verification.Verdict == state.VerdictVerified {
-		out.RestoreSeconds = secondsPointer(verified.Verification.Took)
-	}
-	for name, remote := range s.Remotes.Refs("") {
-		have, bad := snapshots.UsableCopy(s, name, component)
-		if have.ID != "" {
-			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name, Generation: have.Generation, AgeSeconds: secondsPointer(max(now.Sub(have.Taken), 0)), Bad: bad})
-		} else if bad != 0 || remote.Writable() && !s.Policy(r.System, r.Service).NotOffsite {
-			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name, Bad: bad})
-		}
-		if out.LastOffsite == nil || have.Taken.After(*out.LastOffsite) {
-			out.LastOffsite = timeOrNil(have.Taken)
-		}
-	}
-	return out
 }
 
 // List reads the backups on a remote.

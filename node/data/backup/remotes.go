@@ -130,7 +130,7 @@ func (m *Manager) applyRemoteChange(ctx context.Context, c *remoteChange) (out a
 	if c.requestsWriteAccess() {
 		c.warnings = append(c.warnings, backupCoverageWarnings(c.s)...)
 	}
-	out.Remote, out.Warnings = Describe(c.Remote), append([]string{}, c.warnings...)
+	out.Remote, out.Warnings = Describe(c.s, c.Remote), append([]string{}, c.warnings...)
 	return out, nil
 }
 
@@ -157,7 +157,9 @@ func (c *remoteChange) parseURL() (err error) {
 	if c.url, err = remote.ParseURL(cmp.Or(c.req.URL, c.URL)); err != nil {
 		return err
 	}
-	c.URL = c.url.String()
+	if url := c.url.String(); url != c.URL { // a drill that passed at the former location says nothing about this one
+		c.URL, c.Since = url, time.Now().UTC()
+	}
 	for name, other := range c.s.Remotes.All() {
 		if name != c.Name && other.URL == c.URL {
 			return fmt.Errorf("%s is remote %s already", c.URL, name)
