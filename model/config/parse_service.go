@@ -265,7 +265,7 @@ func (p *parser) instances(d *serviceDecl, a *attribute) {
 	if !ok {
 		return
 	}
-	d.instancesAt = a.expr.Range()
+	d.instancesAt, d.HasInstances = a.expr.Range(), true
 	switch {
 	case !v.IsNull() && v.Type() == cty.Number:
 		if n, ok := p.read.inRange(v, a, 1, maxInstances); ok {

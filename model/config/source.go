@@ -86,6 +86,8 @@ type Service struct {
 	Instances int  // default 1; 0 when All
 	All       bool // one on every node that fits
 	PerNode   int  // instances on each of its nodes, or PerCore; 0 if the model does not say
+	// HasInstances says that the model sets Instances or All.
+	HasInstances bool
 
 	// IDs are the resources beside ports of which it has a number, in name order.
 	IDs []string

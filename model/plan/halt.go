@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -32,12 +31,8 @@ func (c *composer) halted(r state.InstanceSpec) string {
 	if c.in.NoStart && c.in.isAbout(r.Service) && c.in.Model.Service(r.Service).HasImage() && !c.continuesRunningContainer(r) {
 		return asked
 	}
-	if c.in.Adapt || !c.in.isAbout(r.Service) {
-		for _, old := range c.in.State.ServiceInstances(r.System, r.Service) {
-			if !old.Obsolete && old.Halted != "" {
-				return old.Halted
-			}
-		}
+	if by := query.StoppedBy(c.in.State, r.System, r.Service); by != "" && (c.in.Adapt || !c.in.isAbout(r.Service)) {
+		return by
 	}
 	if c.in.RollsBack {
 		_, isDeployed := query.WantedInstance(c.in.State, r.System, r.Service)
@@ -126,63 +121,4 @@ func (in Compose) startedWith(name string) []string {
 		return append(dependenciesOf(s), s.ActivatesAfter...)
 	}
 	return nil
-}
-
-// Scaling returns the plan that gives a service of the newest intent another number of instances.
-func Scaling(parse config.Parser, s *state.State, in state.Intent, service string, n int) (diff.Plan, config.Diagnostics) {
-	m, diags := StoredModel(parse, s, in)
-	if diags.HasErrors() {
-		return diff.Plan{}, diags
-	}
-	if d := m.Service(service); d != nil && n > 1 && (d.State != nil && d.State.Managed || d.Exclusive != nil && *d.Exclusive) {
-		return diff.Plan{}, config.Diagnostics{config.Problem(d.Range, fmt.Sprintf("service %q can have only one instance", service), "A service is limited to one instance if it has managed data (which Isonomia snapshots and moves) or is exclusive.")}
-	}
-	in.Scaled = WithCount(in.Scaled, service, n)
-	manifest, diags := composeParsed(s, in, m).Run()
-	if diags.HasErrors() {
-		return diff.Plan{}, diags
-	}
-	if have := len(instancesOf(manifest, service)); have < n {
-		return diff.Plan{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("service %q can have %d instances at most", service, have),
-			"Scaling sets the number of nodes that run the service. For more instances on each node, set per_node in the model. To see which nodes cannot run the service and why, run isonomia plan --explain.")}
-	}
-	return adjustment(s, in, manifest), nil
-}
-
-// instancesOf returns the first instance of a service on each of its nodes.
-func instancesOf(m diff.Manifest, service string) (of []state.InstanceSpec) {
-	for _, r := range m.Instances {
-		if r.Service == service && r.Index == 0 {
-			of = append(of, r)
-		}
-	}
-	return of
-}
-
-// WithCount returns a copy of counts in which service has n instances.
-func WithCount(counts map[string]int, service string, n int) map[string]int {
-	out := map[string]int{service: n}
-	for name, have := range counts {
-		if name != service {
-			out[name] = have
-		}
-	}
-	return out
-}
-
-// scaled returns a model in which services have other numbers of instances.
-func scaled(m *config.Model, counts map[string]int) *config.Model {
-	if len(counts) == 0 {
-		return m
-	}
-	with := *m
-	with.Services = slices.Clone(m.Services)
-	for i, s := range with.Services {
-		if n, ok := counts[s.Name]; ok {
-			other := *s
-			other.Instances, other.All = n, false
-			with.Services[i] = &other
-		}
-	}
-	return &with
 }

@@ -97,3 +97,22 @@ func IntentInstances(s *state.State, in state.Intent) (specs []state.InstanceSpe
 	}
 	return specs, complete
 }
+
+// StoppedBy returns the person who stopped a service, or "".
+func StoppedBy(s *state.State, system, service string) string {
+	for _, r := range s.ServiceInstances(system, service) {
+		if !r.Obsolete && r.Halted != "" {
+			return r.Halted
+		}
+	}
+	return ""
+}
+
+// NodesForContainers returns the fewest nodes that can run a number of containers, if each runs the same number, which is at most mostPerNode.
+func NodesForContainers(total, mostPerNode int) int {
+	each := min(mostPerNode, total)
+	for total%each != 0 {
+		each--
+	}
+	return total / each
+}

@@ -87,17 +87,23 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 	var p diff.Plan
 	var diags config.Diagnostics
 	why := req.Kind + " " + strings.Join(req.Services, ", ")
+	isDeployment := len(req.Packages) > 0
 	switch req.Kind {
 	case state.KindRestart:
 		for _, service := range req.Services {
 			startsIt := query.IsComposeProject(in.Source) && s.IsUpgraded() && node == ""
-			if by := haltedBy(s, system, service); by != "" && !startsIt {
+			if by := query.StoppedBy(s, system, service); by != "" && !startsIt {
 				return change{}, HaltedError(service, by)
 			}
 		}
 		p, diags = plan.RestartingByHand(parsed.Model, s, in, plan.Restart{Services: req.Services, Node: node}, req.NoDeps)
 	case state.KindScale:
-		p, diags = plan.Scaling(parsed.Model, s, in, req.Services[0], req.Instances)
+		if query.IsComposeProject(in.Source) {
+			in, p, diags = plan.ScalingContainers(parsed.Model, s, in, req.Services[0], req.Instances)
+			isDeployment = isDeployment || !p.Empty()
+		} else {
+			p, diags = plan.Scaling(parsed.Model, s, in, req.Services[0], req.Instances)
+		}
 		why += fmt.Sprintf(" to %d", req.Instances)
 	default:
 		if req.Kind == state.KindStart && req.NoDeps {
@@ -109,7 +115,7 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 	if diags.HasErrors() {
 		return change{}, InvalidModel(diags, in.Source)
 	}
-	if len(req.Packages) > 0 {
+	if isDeployment {
 		return change{plan: p, draft: redeployment(s, in, why)}, nil
 	}
 	d := diff.Draft{Kind: req.Kind, Intent: in.Number, Why: why}
@@ -172,16 +178,6 @@ func checkRun(r state.Instance) error {
 
 func HaltedError(service, by string) error {
 	return &api.Error{Code: api.CodeConflict, Where: service, Message: fmt.Sprintf("%s was stopped by %s", service, by), Hint: "Start it: isonomia start " + service}
-}
-
-// haltedBy returns the person who stopped a service, or "".
-func haltedBy(s *state.State, system, service string) string {
-	for _, r := range s.ServiceInstances(system, service) {
-		if !r.Obsolete && r.Halted != "" {
-			return r.Halted
-		}
-	}
-	return ""
 }
 
 // unscaled returns a note for each manual scaling that the new model overrides.

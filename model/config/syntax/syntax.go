@@ -3,6 +3,7 @@ package syntax
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	hcljson "github.com/hashicorp/hcl/v2/json"
+	"github.com/zclconf/go-cty/cty"
 
 	"github.com/isonomia-mesh/isonomia/model/config/eval"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
@@ -131,6 +133,29 @@ func Format(text []byte) []byte {
 		return text
 	}
 	return hclwrite.Format(text)
+}
+
+// SetAttributes returns a valid file with other values for some attributes of one of its blocks. cty.NilVal removes an attribute.
+func SetAttributes(text []byte, kind, label string, values map[string]cty.Value) []byte {
+	if !isSafe(text) {
+		return text
+	}
+	file, diags := hclwrite.ParseConfig(text, "", hcl.InitialPos)
+	if diags.HasErrors() {
+		return text
+	}
+	block := file.Body().FirstMatchingBlock(kind, []string{label})
+	if block == nil {
+		return text
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if value := values[name]; value.Type() == cty.NilType {
+			block.Body().RemoveAttribute(name)
+		} else {
+			block.Body().SetAttributeValue(name, value)
+		}
+	}
+	return file.Bytes()
 }
 
 // Decode reads a file of constant attributes into a struct with hcl tags. It is in the JSON form if its name ends in .json.

@@ -25,7 +25,8 @@ func (t *translator) anonymousHomeOf(s *service, m mount) anonymousHome {
 	isShared := s.isJob || s.hasReplicas || s.startsFirst()
 	// A volume service stays when the replicas go, so that scaling down and up again does not split the volume's snapshots between two names.
 	isDeployed := t.project.deployed.hasVolume(volumes.AnonymousName(s.name, path.Clean(m.Target)))
-	isOnSeveralNodes := t.tree.block("service", s.name).child("instances") != nil
+	nodes := t.tree.block("service", s.name).child("instances")
+	isOnSeveralNodes := nodes != nil && nodes.value != "1"
 	switch {
 	case s.isReplicatedPostgres() || !isShared && !isDeployed:
 		return inOwnData

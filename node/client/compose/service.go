@@ -11,6 +11,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -127,11 +128,9 @@ func (t *translator) writeReplicaSettings(s *service) {
 		t.writeAttribute(s.at.withKeys("deploy", "mode"), "instances", "all")
 		return
 	}
-	if most := int(min(s.Deploy.Placement.MaxReplicas, state.MaxPerNode)); most > 0 {
-		for most = min(most, total); total%most != 0; {
-			most--
-		}
-		nodes = total / most
+	most := int(min(s.Deploy.Placement.MaxReplicas, state.MaxPerNode))
+	if most > 0 {
+		nodes = query.NodesForContainers(total, most)
 	}
 	if s.placement.has("instances") {
 		at = s.placement.at.withKeys("instances")
@@ -144,7 +143,7 @@ func (t *translator) writeReplicaSettings(s *service) {
 			return
 		}
 	}
-	if s.hasReplicas = max(nodes, total) > 1; nodes > 1 {
+	if s.hasReplicas = max(nodes, total) > 1; nodes > 1 || most > 0 { // even instances = 1 tells plan.ScalingContainers that there is a limit
 		t.writeAttribute(at, "instances", nodes)
 	}
 	if total > nodes {

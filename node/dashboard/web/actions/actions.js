@@ -4,7 +4,8 @@ import { bytes, command } from "../lib/format.js";
 import { serviceLabel } from "../lib/labels.js";
 import { serviceLink } from "../lib/router.js";
 
-/** @typedef {{instances: number, checked: boolean}} Choices what the user has entered in the dialog */
+/** @typedef {{instances: number, checked: boolean}} Choices what the user has entered in the dialog; 0 is no valid number */
+/** @typedef {{of: "Containers" | "Instances" | "Nodes", present: number}} Count */
 
 /**
  * @typedef {object} Action
@@ -15,7 +16,7 @@ import { serviceLink } from "../lib/router.js";
  * @property {string} [system] if the plan is refused during an outage of this system, the dialog shows the remedies
  * @property {boolean} [endsOutage] it is such a remedy itself
  * @property {boolean} [dangerous]
- * @property {number} [instances] if set, the dialog asks for this number
+ * @property {Count} [count] if set, the dialog asks for this number
  * @property {string} [checkbox] if set, the dialog has a checkbox with this label
  * @property {string} [resultLink] the view to open once the action has succeeded
  * @property {(choices: Choices) => string} command that does the same
@@ -130,20 +131,22 @@ export const maintenance = (system, on, urls, host) => ({
   }),
 });
 
-/** @param {string} system @param {string} service @param {number} present @returns {Action} */
-export const scale = (system, service, present) => ({
+/** @param {string} system @param {string} service @param {Count} count @returns {Action} */
+export const scale = (system, service, count) => ({
   verb: "Scale",
   title: `Scale ${service}`,
   icon: "scaling",
   role: "deployer",
   system,
-  instances: Math.max(1, present),
-  command: ({ instances }) => command(`scale ${service} ${instances}`, system),
-  plan: ({ instances }) =>
-    generation(
-      { system, kind: "scale", services: [service], instances },
-      "The next deployment resets the number of instances to that in its Compose file or HCL model.",
-    ),
+  count,
+  command: ({ instances }) => command(`scale ${service} ${instances || "NUMBER"}`, system),
+  plan: async ({ instances }) =>
+    instances > 0
+      ? generation(
+          { system, kind: "scale", services: [service], instances },
+          `The number of ${count.of.toLowerCase()} stays ${instances} until the service is deployed again.`,
+        )
+      : { summary: "Enter a whole number of at least 1.", steps: [], warnings: [], plans: [] },
 });
 
 /** @param {string} system @param {number} to a generation; 0 is the deployment before @returns {Action} */

@@ -52,11 +52,11 @@ function footnote(plan, busy) {
 
 /** @param {{action: Action, close: () => void}} props */
 export function ActionForm({ action, close }) {
-  const [instances, setInstances] = useState(String(action.instances ?? 0));
+  const [instances, setInstances] = useState(String(action.count?.present ?? 0));
   const [checked, setChecked] = useState(false);
   const [round, setRound] = useState(0);
   const [attempt, setAttempt] = useState(/** @type {Result<string> & {busy?: boolean}} */ ({}));
-  const choices = { instances: Math.trunc(Number(instances)), checked };
+  const choices = { instances: /^\d+$/.test(instances) ? Number(instances) : 0, checked };
   const plan = usePlan(action, choices, round);
   const hasNothingToConfirm = Boolean(plan.error) || (plan.data && !plan.data.run);
 
@@ -85,12 +85,12 @@ export function ActionForm({ action, close }) {
   return html`
     <form onSubmit=${submit}>
       <div class="dialog-body stack">
-        <h2 tabindex="-1" autofocus=${!action.instances}>${action.title}</h2>
+        <h2 tabindex="-1" autofocus=${!action.count}>${action.title}</h2>
         ${
-          action.instances &&
+          action.count &&
           html`
             <label class="form-field">
-              Instances
+              ${action.count.of}
               <input class="field" type="number" min="1" required autofocus value=${instances} onInput=${type} />
             </label>
           `

@@ -18,6 +18,8 @@ import { Logs } from "./logs.js";
 import { Mirror, replicaSection } from "./replicas.js";
 import { Snapshots } from "./snapshots.js";
 
+/** @import { Count } from "../actions/actions.js" */
+
 /** It has no program. @param {Api["Instance"]} instance */
 const isMirror = ({ container }) => container === "mirror";
 
@@ -85,7 +87,7 @@ function running(instances, replicas, of) {
  * Returns the actions that can succeed now. While a service waits for a node, the remedy of its system takes their place.
  * @param {Api["Status"]} status @param {Api["ServiceStatus"]} state @param {Api["Instance"][]} all of the service
  */
-function actionsOf({ system, remedies }, { name, condition }, all) {
+function actionsOf({ system, remedies, compose }, { name, condition }, all) {
   const instances = all.filter(({ obsolete }) => !obsolete);
   const managed = instances.some((instance) => instance.managed);
   if (all.some(isMirror)) return [];
@@ -97,8 +99,16 @@ function actionsOf({ system, remedies }, { name, condition }, all) {
     const isScheduled = instances.some(({ next_run }) => next_run);
     return [runJob(system, name), ...onData, ...(isScheduled ? [stop(system, name)] : [])];
   }
+  const isPartlyStopped = instances.some(({ stopped_by }) => stopped_by);
+  const first = isPartlyStopped ? start(system, name) : restart(system, name);
+  return [first, stop(system, name), ...(managed ? onData : [scale(system, name, scaledCount(instances, compose))])];
+}
+
+/** What `isonomia scale` counts. @param {Api["Instance"][]} instances @param {boolean} [compose] @returns {Count} */
+function scaledCount(instances, compose) {
+  if (compose) return { of: "Containers", present: instances.length };
   const nodes = instances.filter(({ index }) => !index).length;
-  return [restart(system, name), stop(system, name), ...(managed ? onData : [scale(system, name, nodes)])];
+  return { of: nodes < instances.length ? "Nodes" : "Instances", present: nodes };
 }
 
 /** @param {Api["Run"]} run */
