@@ -146,7 +146,7 @@ func restorable(s *state.State, system string, instances []state.InstanceSpec) b
 		if n, ok := s.Nodes.Get(r.Node); !ok || !n.Takes() || n.Host != s.AnnouncedHost(r) || !newestSecrets(s, r) {
 			return false
 		}
-		if _, runsAlready := unchangedSuccessor(s, r); runsAlready {
+		if _, runsAlready := unchangedSuccessor(s, r); runsAlready || differsInBeingStopped(s, r) {
 			return false
 		}
 		if c := s.Custody.At(r.CustodyKey()); r.Managed && c.Node != "" && c.Node != r.Node && (r.Replicates || !canLeave(s, c.Node)) {
@@ -166,6 +166,16 @@ func restorable(s *state.State, system string, instances []state.InstanceSpec) b
 		}
 	}
 	return true
+}
+
+// differsInBeingStopped reports whether an instance would come back running although its service has been stopped since, or the reverse.
+func differsInBeingStopped(s *state.State, r state.InstanceSpec) bool {
+	if sys := s.Systems.At(r.System); sys.Settled != sys.Intent { // the unfinished deployment has stopped or started the service, and is undone
+		return false
+	}
+	_, isDeployed := query.WantedInstance(s, r.System, r.Service)
+	now := s.Instances.Ref(r.Key)
+	return isDeployed && (now == nil || now.Obsolete) && (r.Halted == "") != (query.StoppedBy(s, r.System, r.Service) == "")
 }
 
 // restore returns the manifest with exactly these instances. After, Network, OnDemand and Update are not in the key, so a later

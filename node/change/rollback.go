@@ -100,6 +100,7 @@ func planRollback(s *state.State, system string, req api.PlanRequest, to uint64)
 	})
 	u.same = u.same && s.Systems.At(system).Settled == target.Number && len(restored) == 0
 	u.changesSecrets = len(restored) > 0
+	u.plan.Notes = slices.Insert(u.plan.Notes, 0, describeRollbackTarget(s, target))
 	u.plan.Warnings = append(u.plan.Warnings, secrets.Warnings(req.KeepSecrets)...)
 	u.plan.Notes = append(u.plan.Notes, secrets.Notes(req.KeepSecrets)...)
 	if len(withdrawn) > 0 {
@@ -109,6 +110,18 @@ func planRollback(s *state.State, system string, req api.PlanRequest, to uint64)
 		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("this rollback also undoes the last successful deploy. To undo only the failed deploy's changes to the data, add --to %d", undo.Generation))
 	}
 	return u, nil
+}
+
+// describeRollbackTarget names the generation that deployed an intent, as the history lists it.
+func describeRollbackTarget(s *state.State, target state.Intent) string {
+	number := target.Last
+	for _, g := range s.Gens.Prefix(target.System + "/") {
+		if g.Intent == target.Number {
+			number = min(number, g.Number)
+		}
+	}
+	text := fmt.Sprintf("this goes back to generation %d, which %s deployed on %s", number, target.By, target.At.UTC().Format("2006-01-02 at 15:04 UTC"))
+	return strings.TrimSuffix(text+": "+target.Why, ": ")
 }
 
 // cannotRollBackData is the answer to a rollback with state that would bring no data back, or not the data in lack.
