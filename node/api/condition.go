@@ -70,19 +70,22 @@ func (s Status) Assessed() Status {
 		byService[in.Service] = append(byService[in.Service], in)
 	}
 	for _, name := range names {
-		s.Services = append(s.Services, assessService(name, byService[name]))
+		s.Services = append(s.Services, assessService(name, byService[name], s.Unanswered))
 	}
 	s.Progress = deploymentProgress(s.Instances)
 	s.Condition, s.Summary = s.condition(), s.summary()
 	return s
 }
 
-func (in *Instance) setDerivedStatus(hasOthers bool) {
+func (in *Instance) setDerivedStatus(hasOthers, isNodeSilent bool) {
 	in.ShownPhase, in.Condition = in.Phase, in.condition()
+	if isNodeSilent && in.Condition == ConditionIdle {
+		in.Condition = ConditionUnknown
+	}
 	if in.Phase == PhaseActive && in.Health == HealthDegraded {
 		in.ShownPhase = HealthDegraded
 	}
-	in.Ready = in.Condition == ConditionReady || in.Condition == ConditionIdle || in.Condition == ConditionUnknown
+	in.Ready = in.Condition == ConditionReady || in.Condition == ConditionIdle
 	in.Dispensable = in.Phase == PhaseLost && hasOthers
 }
 
@@ -121,11 +124,11 @@ func (in *Instance) hasReachedDesiredPhase() bool {
 }
 
 // assessService summarizes a service's status. It also sets the condition of each instance.
-func assessService(name string, instances []*Instance) ServiceStatus {
+func assessService(name string, instances []*Instance, silentNodes []string) ServiceStatus {
 	out, worst := ServiceStatus{Name: name, Settled: true}, instances[0]
 	hasOthers := slices.ContainsFunc(instances, func(in *Instance) bool { return !in.Obsolete && in.Phase != PhaseLost })
 	for _, in := range instances {
-		in.setDerivedStatus(hasOthers)
+		in.setDerivedStatus(hasOthers, slices.Contains(silentNodes, in.Node))
 		if in.Condition.isMoreUrgentThan(worst.Condition) {
 			worst = in
 		}
@@ -175,7 +178,7 @@ func (s Status) condition() Condition {
 		if svc.Condition.isMoreUrgentThan(worst) {
 			worst = svc.Condition
 		}
-		anyWorks = anyWorks || svc.Ready > 0 && svc.ShownPhase != PhaseDone || svc.Condition == ConditionDegraded
+		anyWorks = anyWorks || svc.Ready > 0 && svc.ShownPhase != PhaseDone || svc.Condition == ConditionDegraded || svc.Condition == ConditionUnknown
 	}
 	switch {
 	case s.Outcome == OutcomeRunning:

@@ -15,6 +15,9 @@ func statusOf(outcome string, settled bool, instances string) Status {
 		if parts[2] == "ann" {
 			in.StoppedBy = "ann"
 		}
+		if parts[2] == "silent" {
+			in.Node, s.Unanswered = "n2", []string{"n2"}
+		}
 		s.Instances = append(s.Instances, in)
 	}
 	return s.Assessed()
@@ -32,7 +35,9 @@ func TestConditionOfASystem(t *testing.T) {
 		{OutcomeSettled, true, "web:stopped:ann", "stopped 1/1 stopped"},
 		{OutcomeSettled, true, "web:stopped:ann db:active", "ready 2/2 1 of 1 ready"},
 		{OutcomeSettled, true, "web:active:degraded", "degraded 1/1 0 of 1 ready; web is degraded"},
-		{OutcomeSettled, true, "web:active:unknown", "unknown 1/1 1 of 1 ready; the health of web is unknown"},
+		{OutcomeSettled, true, "web:active:unknown", "unknown 1/1 0 of 1 ready; the health of web is unknown"},
+		{OutcomeSettled, true, "web:active:unknown job:done:silent cron:sleeping:silent", "unknown 3/3 0 of 3 ready; the health of web is unknown"},
+		{OutcomeSettled, false, "web:active:unknown db:lost", "degraded 1/2 0 of 2 ready; db is down"},
 		{OutcomeSettled, true, "web:active web:lost", "degraded 1/1 1 of 2 ready; web is degraded"},
 		{OutcomeSettled, true, "web:active web:lost:obsolete", "ready 1/1 1 of 1 ready"},
 		{OutcomeSettled, false, "web:active db:lost", "degraded 1/2 1 of 2 ready; db is down"},

@@ -34,7 +34,9 @@ func (n *Observer) Overview(ctx context.Context, s *state.State, systems []strin
 	slices.Sort(out.Unanswered)
 	for _, system := range systems {
 		st := n.status(s, system, observed, stale)
-		st.AsOf, st.Unanswered = out.AsOf, out.Unanswered
+		if st.AsOf, st.Unanswered = out.AsOf, out.Unanswered; len(st.Unanswered) > 0 {
+			st = st.Assessed()
+		}
 		st.Problems = slices.DeleteFunc(slices.Clone(out.Problems), func(p api.Problem) bool { return p.System != "" && p.System != system })
 		view.AddOutage(&st, health.OutageOf(s, system, problems))
 		view.AddRemedies(&st, s, seen.Remedies[system])
