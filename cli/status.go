@@ -124,7 +124,7 @@ func renderDeployed(s api.Status, now time.Time, width int) string {
 	if d == nil || len(s.Instances) == 0 {
 		return ""
 	}
-	verbs := map[string]string{api.KindDeploy: "Deployed", api.KindRollback: "Rolled back", state.KindRecover: "Recovered"}
+	verbs := map[string]string{api.KindDeploy: "Deployed", api.KindRollback: "Rolled back", api.KindRestore: "Restored", state.KindRecover: "Recovered"}
 	line := cmp.Or(verbs[d.Kind], "Changed") + " " + ago(now, d.At) + " ago"
 	if d.By != "" {
 		line += " by " + d.By

@@ -94,7 +94,9 @@ func (c crowdedNode) withstands(name, culprit string, fault func(crowdedNode)) {
 
 // eventsSince compares no times, because a guest has its own clock.
 func (c crowdedNode) eventsSince(before []api.Event) []api.Event {
-	return slices.DeleteFunc(events(c.shop.T, c.shop.node), func(e api.Event) bool { return slices.Contains(before, e) })
+	return slices.DeleteFunc(events(c.shop.T, c.shop.node), func(e api.Event) bool {
+		return slices.ContainsFunc(before, func(old api.Event) bool { return old.At.Equal(e.At) && old.Message == e.Message })
+	})
 }
 
 // awaitKill returns the message of the next event that tells of a service's memory.

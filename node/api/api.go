@@ -298,7 +298,7 @@ type HistoryEntry struct {
 	Generation uint64    `json:"generation"`
 	Base       uint64    `json:"base"`
 	Intent     uint64    `json:"intent"`
-	Kind       string    `json:"kind"` // deploy|rollback|undeploy|auto-rollback|adapt|restart|stop|start|scale|run
+	Kind       string    `json:"kind"` // deploy|rollback|undeploy|auto-rollback|adapt|restart|stop|start|scale|run|restore
 	At         time.Time `json:"at"`
 	By         string    `json:"by"`
 	Why        string    `json:"why"`
@@ -412,7 +412,7 @@ type PlanRequest struct {
 	NoDeps bool `json:"no_deps,omitempty"`
 	// StopTimeout is how many seconds the programs that the change stops may take to exit, in place of their own grace times.
 	StopTimeout *uint32 `json:"stop_timeout,omitempty"`
-	// Instances is how many there are to be after a scale.
+	// Instances is how many containers a scale gives a service of a Compose project. In an HCL model it counts nodes.
 	Instances int `json:"instances,omitempty"`
 	// Explain names services whose places a deploy's plan explains, at most MaxExplained. "*" means all that would
 	// start or move, or all if none would.
@@ -609,6 +609,8 @@ type Event struct {
 	System  string    `json:"system,omitempty"`
 	Service string    `json:"service,omitempty"`
 	Message string    `json:"message"`
+	// Services are those that a new generation starts, stops, replaces or moves.
+	Services []string `json:"services,omitempty"`
 	// Code is that of the problem that has begun or ended. Alert is the id of its alert, which pairs the two events.
 	Code  string `json:"code,omitempty"`
 	Alert string `json:"alert,omitempty"`

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -80,7 +81,7 @@ type EventQuery struct {
 
 // Matches reports whether an event is about the query's system and service.
 func (q EventQuery) Matches(e Event) bool {
-	return (q.System == "" || q.System == e.System) && (q.Service == "" || q.Service == e.Service)
+	return (q.System == "" || q.System == e.System) && (q.Service == "" || q.Service == e.Service || slices.Contains(e.Services, q.Service))
 }
 
 // UnansweredHeader is the header that names the nodes that could not be asked, with commas between them.

@@ -262,7 +262,9 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 	}
 	if res.Code == state.OK {
 		n.Vault.Announce(d.Secrets...)
-		n.Emit(api.Event{Kind: d.Kind, System: system, Message: fmt.Sprintf("generation %d, by %s", res.Generation, d.By)})
+		shownKind := view.ShownKind(d.Kind, state.Intent{Restores: d.Restores, ForOneOff: d.ForOneOff})
+		message := strings.TrimSuffix(fmt.Sprintf("generation %d, by %s: %s", res.Generation, d.By, d.Why), ": ")
+		n.Emit(api.Event{Kind: shownKind, System: system, Services: diff.ServicesOf(u.plan.Changes), Message: message})
 	}
 	return api.DeployReply{System: system, Generation: res.Generation, Intent: res.Intent, Index: res.Index}, res.Err()
 }

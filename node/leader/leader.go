@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -205,7 +206,9 @@ func Event(s *state.State, c state.Command) api.Event {
 				"If this cluster has no recovery key yet, make one: isonomia recovery-key FILE"}
 		}
 	case state.Begin:
-		return api.Event{Kind: c.Kind, System: c.System, Message: c.Why}
+		g, _ := s.Generation(c.System, s.Systems.At(c.System).Generation)
+		changes, _ := plan.ChangesOf(s, g)
+		return api.Event{Kind: c.Kind, System: c.System, Services: diff.ServicesOf(changes), Message: c.Why}
 	case state.Finish:
 		return api.Event{Kind: string(c.Outcome), System: c.System, Message: strings.TrimSuffix(fmt.Sprintf("generation %d: %s", c.Generation, c.Reason), ": ")}
 	}

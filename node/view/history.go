@@ -11,6 +11,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 )
 
+// ShownKind returns the command that has made a generation of an intent. State has a restore, and what a one-off command needs, as deployments.
+func ShownKind(kind string, in state.Intent) string {
+	switch {
+	case kind == state.KindDeploy && in.Restores:
+		return api.KindRestore
+	case kind == state.KindDeploy && in.ForOneOff:
+		return api.KindRun
+	}
+	return kind
+}
+
 // GenerationDiff returns what a generation changed, with at most limit changes. It returns nil if that is no longer known.
 func GenerationDiff(s *state.State, g state.Generation, limit int) *api.GenerationDiff {
 	changes, ok := plan.ChangesOf(s, g)
@@ -18,6 +29,12 @@ func GenerationDiff(s *state.State, g state.Generation, limit int) *api.Generati
 		return nil
 	}
 	out := &api.GenerationDiff{Summary: formatChangeCounts(changes), Changes: []api.Change{}, Omitted: max(0, len(changes)-limit)}
+	if g.Kind == state.KindRun { // a run replaces the job's instance, but that is not what a person has done
+		out.Summary = ""
+		for i := range changes {
+			changes[i].Action, changes[i].Reasons = diff.ActStart, []string{"the job was run by hand"}
+		}
+	}
 	if out.Ingress = IngressChanges(g.Ingress); len(out.Ingress) > 0 {
 		out.Summary = strings.TrimPrefix(out.Summary+", ingress changed", ", ")
 	}

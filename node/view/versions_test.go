@@ -30,7 +30,14 @@ func TestVersions(t *testing.T) {
 	for _, in := range status.Instances {
 		got = append(got, in.Version)
 	}
-	if strings.Join(got, "|") != "|postgresql 15|nginx:1.27 abababababab" || status.Deployed.By != "ann" {
+	if strings.Join(got, "|") != "|postgresql 15|nginx:1.27" || status.Deployed.By != "ann" {
 		t.Errorf("%q, %+v", got, status.Deployed)
+	}
+
+	undone.Source.Images = map[string]state.ImageVersion{"web@linux/amd64": {Name: "nginx:1.27", Digest: "sha256:" + strings.Repeat("cd", 32)}}
+	c.S.Intents = c.S.Intents.Set(state.SystemKey("default", 3), undone)
+	AddVersions(&status, config.ParseKnown, c.S)
+	if got := status.Instances[2].Version; got != "nginx:1.27 cdcdcdcdcdcd" {
+		t.Errorf("the version %q lacks the digest that isonomia images shows", got)
 	}
 }

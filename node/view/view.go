@@ -215,7 +215,7 @@ func Reservation(s *state.State, r state.Reservation) api.Reservation {
 // HistoryEntry returns a generation with what became of it.
 func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 	in, _ := s.Intent(g.System, g.Intent)
-	e := api.HistoryEntry{Generation: g.Number, Base: g.Base, Intent: g.Intent, Kind: g.Kind, At: g.At, By: g.By, Why: g.Why,
+	e := api.HistoryEntry{Generation: g.Number, Base: g.Base, Intent: g.Intent, Kind: ShownKind(g.Kind, in), At: g.At, By: g.By, Why: g.Why,
 		Outcome: string(in.Outcome)}
 	if g.Number != in.Last {
 		e.Outcome = string(state.Superseded)

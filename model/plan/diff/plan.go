@@ -45,6 +45,15 @@ type Change struct {
 	Image string
 }
 
+// ServicesOf returns the sorted names of the services that changes are about.
+func ServicesOf(changes []Change) (names []string) {
+	for _, c := range changes {
+		names = append(names, c.Service)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // SiblingIndex returns the index of a changed instance among the instances of its service on the same node, or 0 if it has no index.
 func SiblingIndex(c Change) int {
 	if c.Index == nil {

@@ -23,7 +23,7 @@ var kindArgument = map[string]int{"emit": 0, "Emit": 0, "emitf": 0, "emitEvent":
 // computedKinds lists the values of each expression that gives an api.Event its kind at run time.
 var computedKinds = map[string][]string{
 	"kind": nil, // a parameter or variable, whose values are found where they are passed or assigned
-	"d.Kind": {state.KindDeploy, state.KindUndeploy, state.KindRollback, state.KindRestart, state.KindStop,
+	"shownKind": {"restore", state.KindDeploy, state.KindUndeploy, state.KindRollback, state.KindRestart, state.KindStop,
 		state.KindStart, state.KindScale, state.KindRun},
 	"e.Kind":            nil, // a copy of another event
 	"c.Kind":            {state.KindAdapt, state.KindAuto},
