@@ -30,7 +30,7 @@ import (
 
 const registryPort = 5000
 
-// startRegistry serves a registry that all nodes reach, with an image of testservice as "web". It listens on port 80 there.
+// startRegistry serves a registry that all nodes reach, with an image of testservice as "web".
 func startRegistry(t *testing.T, c *Cluster) (server *http.Server) {
 	t.Helper()
 	l, err := c.network.listen(registryPort)
@@ -49,6 +49,19 @@ func startRegistry(t *testing.T, c *Cluster) (server *http.Server) {
 	go func() { _ = server.Serve(l) }() // until Close
 	t.Cleanup(func() { server.Close() })
 
+	ref, err := name.ParseReference(fmt.Sprintf("%s:%d/web", ObserverHost, registryPort))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := remote.Write(ref, testServiceImage(t), remote.WithAuth(&authn.Basic{Username: "ann", Password: "se:same"}), remote.WithTransport(&http.Transport{DialContext: c.Node(0).DialContext})); err != nil {
+		t.Fatal(err)
+	}
+	return server
+}
+
+// testServiceImage returns an image of testservice, which listens on port 80 there.
+func testServiceImage(t *testing.T) v1.Image {
+	t.Helper()
 	program, err := os.ReadFile(TestService(t))
 	if err != nil {
 		t.Fatal(err)
@@ -73,14 +86,7 @@ func startRegistry(t *testing.T, c *Cluster) (server *http.Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ref, err := name.ParseReference(fmt.Sprintf("%s:%d/web", ObserverHost, registryPort))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := remote.Write(ref, img, remote.WithAuth(&authn.Basic{Username: "ann", Password: "se:same"}), remote.WithTransport(&http.Transport{DialContext: c.Node(0).DialContext})); err != nil {
-		t.Fatal(err)
-	}
-	return server
+	return img
 }
 
 // TestImages: an image runs on all nodes, though only one of them ever sees its registry, and the last one joins when that is off. Each service has port 80 for
