@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -88,10 +89,13 @@ func newAPITokenRevokeCommand(c *console) *cobra.Command {
 			return names
 		}),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
-			if err := client.RevokeAPIToken(cmd.Context(), args[0]); err != nil {
+			revoked, err := client.RevokeAPITokenAndList(cmd.Context(), args[0])
+			if err != nil {
 				return err
 			}
-			return c.printJSONOrText(map[string]string{"name": args[0]}, fmt.Sprintf("The API token %s is revoked.\n", args[0]))
+			revoked.Name = args[0] // an earlier release answers with nothing
+			others := slices.DeleteFunc(slices.Clone(revoked.APITokens), func(name string) bool { return name == args[0] })
+			return c.printJSONOrText(revoked, fmt.Sprintf("The API token %s is revoked.\n", args[0])+describeEndedTokens(others))
 		}),
 	}
 }

@@ -15,10 +15,17 @@ import (
 )
 
 func newAuditCommand(c *console) *cobra.Command {
-	cmd := eventsCommand(c, api.EventQuery{Audit: true})
+	query := &api.EventQuery{Audit: true}
+	cmd := eventsCommand(c, query)
+	cmd.Flags().StringVar(&query.Search, "search", "", "show only the entries that contain all these `WORDS`")
+	cmd.Flags().StringVar(&query.Outcomes, "outcome", "", "show only the requests with these `OUTCOMES`, separated by commas: done, failed, refused, accepted, unknown")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		_, err := api.ParseAuditOutcomes(query.Outcomes)
+		return err
+	}
 	cmd.Args = noArguments
 	cmd.Use, cmd.Short = "audit", "Show the audit log: who changed what, or tried to"
-	cmd.Example = "  isonomia audit\n  isonomia audit -f --json >> audit.log"
+	cmd.Example = "  isonomia audit\n  isonomia audit --search 'ann secret' --outcome done,failed\n  isonomia audit -f --json >> audit.log"
 	return cmd
 }
 
@@ -32,7 +39,7 @@ func (f eventFilter) matches(ev api.Event) bool {
 	return (len(f.services) == 0 || slices.Contains(f.services, ev.Service)) && !ev.At.Before(f.since) && (f.until.IsZero() || !ev.At.After(f.until))
 }
 
-func eventsCommand(c *console, query api.EventQuery) *cobra.Command {
+func eventsCommand(c *console, query *api.EventQuery) *cobra.Command {
 	var since, until string
 	cmd := &cobra.Command{
 		Use:   "events [SERVICE...]",
@@ -54,7 +61,7 @@ func eventsCommand(c *console, query api.EventQuery) *cobra.Command {
 			query.Follow = query.Follow || !filter.until.IsZero() // as in Docker, a time in the future is waited for
 			ctx, cancel := c.followUntil(cmd.Context(), &query.Follow, filter.until)
 			defer cancel()
-			return c.showEvents(ctx, query, filter)
+			return c.showEvents(ctx, *query, filter)
 		},
 	}
 	cmd.Flags().StringVar(&since, "since", "", "show all entries since this `TIME`: an RFC 3339 time, or a duration such as 15m")
@@ -76,7 +83,7 @@ func (c *console) showEvents(ctx context.Context, query api.EventQuery, filter e
 		if err != nil {
 			return endOfStream(ctx, err)
 		}
-		if !filter.matches(ev) {
+		if !filter.matches(ev) || query.Audit && !query.Matches(ev) { // an earlier release ignores a search
 			continue
 		}
 		if err := c.showEvent(c.out, ev); err != nil {
@@ -100,6 +107,10 @@ func (c *console) showEvent(w io.Writer, ev api.Event) error {
 	if ev.System != "" && ev.System != api.DefaultSystem {
 		about = oneLine(ev.System) + ": " + about
 	}
-	_, err := fmt.Fprintf(w, "%s %s %s %s%s\n", p.dim(c.clock(ev.At)), p.cyan(oneLine(ev.Node)), oneLine(ev.Kind), about, oneLine(cmp.Or(ev.Summary, ev.Message)))
+	text := cmp.Or(ev.Summary, ev.Message)
+	if ev.Count > 1 {
+		text += fmt.Sprintf(" (%d times since %s)", ev.Count, c.clock(ev.First))
+	}
+	_, err := fmt.Fprintf(w, "%s %s %s %s%s\n", p.dim(c.clock(ev.At)), p.cyan(oneLine(ev.Node)), oneLine(ev.Kind), about, oneLine(text))
 	return err
 }

@@ -121,10 +121,19 @@ func newPeopleRevokeCommand(c *console) *cobra.Command {
 		Long: "Revoke a user's access: all keys and tokens for that name are refused from now on. Services that the user deployed keep running.",
 		Args: exactlyOne,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
-			if err := client.RevokePerson(cmd.Context(), args[0]); err != nil {
+			revoked, err := client.RevokePersonAndList(cmd.Context(), args[0])
+			if err != nil {
 				return err
 			}
-			return c.printJSONOrText(map[string]string{"name": args[0]}, fmt.Sprintf("The access of %s is revoked.\n", args[0]))
+			revoked.Name = args[0] // an earlier release answers with nothing
+			return c.printJSONOrText(revoked, fmt.Sprintf("The access of %s is revoked.\n", args[0])+describeEndedTokens(revoked.APITokens))
 		}),
 	}
+}
+
+func describeEndedTokens(names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return "These API tokens have ended too: " + oneLine(strings.Join(names, ", ")) + ".\n"
 }

@@ -196,7 +196,7 @@ func (n *Node) openDir(context.Context) error {
 		return err
 	}
 	n.onClose(n.events.Close)
-	if n.audit, err = events.Open(n.dir.join("audit")); err != nil {
+	if n.audit, err = events.OpenAudit(n.dir.join("audit")); err != nil {
 		return err
 	}
 	n.onClose(n.audit.Close)

@@ -58,5 +58,7 @@ func (n *Node) enrol(ctx context.Context, key ed25519.PublicKey, req joinRequest
 	}
 	p := n.fsm.State().People.At(ask.ID)
 	n.emit(api.Event{Kind: "login", Message: fmt.Sprintf("%s may log in with another key (role %s, invited by %s)", p.Name, p.Role, p.By)})
+	n.record(api.Event{Kind: api.EventAudit, By: p.Name, Operation: "logIn", Outcome: api.AuditDone, Message: "login: done",
+		Summary: fmt.Sprintf("log in with a new key, as %s, invited by %s: done", p.Role, p.By)})
 	return json.Marshal(n.api.Entrance(p))
 }

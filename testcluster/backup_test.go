@@ -130,7 +130,7 @@ func TestBackupToADirectory(t *testing.T) {
 	says(t, cli(t, n, "backup", "list"), 0, "newest")
 	says(t, cli(t, n, "backup", "check"), 0, "checked")
 	says(t, cli(t, n, "backup", "prune"), 0, "0 backups dropped")
-	says(t, cli(t, n, "audit"), 0, "backup/remotes far: done")
+	says(t, cli(t, n, "audit"), 0, "add the backup remote far: done")
 	says(t, cli(t, n, "backup", "remote", "remove", "far", "--yes"), 0, "stay in")
 	for path, content := range contentsBelow(t, dir) {
 		if strings.Contains(content, "canary-of") {

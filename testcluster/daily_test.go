@@ -128,7 +128,7 @@ func TestDailyCommands_Long(t *testing.T) {
 	for _, command := range []string{"cp box:/data x", "run box -- id", "exec -u app box", "port-forward plain", "config show", "secret import .env"} {
 		w.says("isonomia --context reader "+command, ExitFailed, "may not deploy")
 	}
-	says(t, cli(t, n, "audit", "--tail=-1"), 0, "deployer: cp to box:/data", "exec box as app", "run a command in plain", "port-forward box 81, a connection", "reader: cp from box:/data: refused")
+	says(t, cli(t, n, "audit", "--tail=-1"), 0, "deployer: cp to box:/data", "exec box as app: done", "run a command in plain", "port-forward box 81, a connection", "reader: cp from box:/data: refused")
 }
 
 func (w workplace) copies() {

@@ -622,7 +622,20 @@ type Event struct {
 	From string `json:"from,omitempty"`
 	// Label is as in Instance.
 	Label string `json:"label,omitempty"`
-} // Kinds of the events of problems.
+
+	// Outcome says how the work of an audited request ended. Operation is the id of its route.
+	Outcome   AuditOutcome `json:"outcome,omitempty"`
+	Operation string       `json:"operation,omitempty"`
+	// Owner is set if the sender is an API token. It names the user who made it, or else the first token from which it stems.
+	Owner string `json:"owner,omitempty"`
+	// Count is the number of equal requests for which an audit entry stands. It is absent for changes, which each have their own entry.
+	Count int `json:"count,omitempty"`
+	// First is the time of the first request, if the audit entry may get newer versions: when it is repeated, or when its work ends. All versions have
+	// the same Node, By and First.
+	First time.Time `json:"first,omitzero"`
+}
+
+// Kinds of the events of problems.
 const (
 	EventProblem  = "problem"
 	EventResolved = "resolved"

@@ -48,8 +48,13 @@ func (c *Client) CreateAPIToken(ctx context.Context, req AccessTokenRequest) (Ac
 
 // RevokeAPIToken revokes an API token, and all tokens that were created with it.
 func (c *Client) RevokeAPIToken(ctx context.Context, name string) error {
-	_, err := call[struct{}](ctx, c, changeTimeout, http.MethodDelete, "/v1/api-tokens/"+url.PathEscape(name), nil)
+	_, err := c.RevokeAPITokenAndList(ctx, name)
 	return err
+}
+
+// RevokeAPITokenAndList is like RevokeAPIToken, and also returns the tokens that have ended.
+func (c *Client) RevokeAPITokenAndList(ctx context.Context, name string) (Revocation, error) {
+	return call[Revocation](ctx, c, changeTimeout, http.MethodDelete, "/v1/api-tokens/"+url.PathEscape(name), nil)
 }
 
 // Authorities returns the CAs of the HTTPS listeners.

@@ -72,10 +72,21 @@ func (c *Client) Invite(ctx context.Context, req Invitation) (TokenCreated, erro
 	return call[TokenCreated](ctx, c, changeTimeout, http.MethodPost, "/v1/people", req)
 }
 
+// Revocation is the answer of DELETE /v1/people/NAME and DELETE /v1/api-tokens/NAME.
+type Revocation struct {
+	Name      string   `json:"name"`
+	APITokens []string `json:"api_tokens"` // the names of all API tokens that have ended
+}
+
 // RevokePerson revokes a person's access. The error has CodeNotFound if no person has that name.
 func (c *Client) RevokePerson(ctx context.Context, name string) error {
-	_, err := call[struct{}](ctx, c, changeTimeout, http.MethodDelete, "/v1/people/"+url.PathEscape(name), nil)
+	_, err := c.RevokePersonAndList(ctx, name)
 	return err
+}
+
+// RevokePersonAndList is like RevokePerson, and also returns the person's API tokens, which have ended.
+func (c *Client) RevokePersonAndList(ctx context.Context, name string) (Revocation, error) {
+	return call[Revocation](ctx, c, changeTimeout, http.MethodDelete, "/v1/people/"+url.PathEscape(name), nil)
 }
 
 // ConcernsAskedNode reports whether a path means the very node that gets the request, so that no other can stand in for it.

@@ -77,11 +77,15 @@ type EventQuery struct {
 	Unanswered func(nodes []string)
 	// System and Service restrict the events, unless they are empty. Tail counts those that match.
 	System, Service string
+	// Search and Outcomes restrict the audit log likewise. All words of Search must occur. Outcomes has values of AuditOutcome, with commas between them.
+	Search, Outcomes string
 }
 
-// Matches reports whether an event is about the query's system and service.
+// Matches reports whether an event is one that the query selects.
 func (q EventQuery) Matches(e Event) bool {
-	return (q.System == "" || q.System == e.System) && (q.Service == "" || q.Service == e.Service || slices.Contains(e.Services, q.Service))
+	hasService := q.Service == "" || q.Service == e.Service || slices.Contains(e.Services, q.Service)
+	hasOutcome := q.Outcomes == "" || slices.Contains(strings.Split(q.Outcomes, ","), string(e.WithOutcome().Outcome))
+	return (q.System == "" || q.System == e.System) && hasService && hasOutcome && e.hasWords(q.Search)
 }
 
 // UnansweredHeader is the header that names the nodes that could not be asked, with commas between them.
@@ -110,7 +114,8 @@ func (c *Client) Logs(ctx context.Context, query LogQuery) iter.Seq2[LogLine, er
 
 // Events streams what nodes noticed; with Follow until ctx ends.
 func (c *Client) Events(ctx context.Context, query EventQuery) iter.Seq2[Event, error] {
-	q := encodeQuery(url.Values{"tail": {tailText(query.Tail)}}, map[string]any{"system": query.System, "service": query.Service, "follow": query.Follow})
+	q := encodeQuery(url.Values{"tail": {tailText(query.Tail)}}, map[string]any{"system": query.System, "service": query.Service, "follow": query.Follow,
+		"search": query.Search, "outcome": query.Outcomes})
 	path := "/v1/events?"
 	if query.Audit {
 		path = "/v1/audit?"

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,16 +24,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/server/fresh"
+	"github.com/isonomia-mesh/isonomia/node/server/route"
 )
 
 // handler returns the public API under /v1. Users of this machine and other nodes that forward a request get the same.
 // Requests that only the leader can answer are forwarded to it.
 func (n *Server) handler() http.Handler {
 	mux := http.NewServeMux()
-	guard := n.guard()
+	guard, judges := n.guard(), n.judges()
 	for _, group := range n.routeGroups() {
 		for _, rt := range group.Routes {
-			mux.HandleFunc(rt.Pattern, guard.Protect(rt.Right, rt.OfNoSystem, n.afterUpgrade(rt.Pattern, rt.ServeHTTP)))
+			mux.HandleFunc(rt.Pattern, guard.Protect(ruleOf(rt, judges), n.afterUpgrade(rt.Pattern, rt.ServeHTTP)))
 		}
 	}
 	mux.HandleFunc("/", handle(func(r *http.Request) (any, error) {
@@ -41,9 +43,14 @@ func (n *Server) handler() http.Handler {
 	return namesSystems(mux)
 }
 
+func ruleOf(rt route.Route, judges map[string]access.Judge) access.Rule {
+	return access.Rule{Needs: rt.Right, OfNoSystem: rt.OfNoSystem, FiltersBySystem: slices.Contains(rt.Params, onlySystemParam),
+		Operation: rt.ID, Summary: cmp.Or(rt.Summary, rt.Pattern), Judge: judges[rt.ID]}
+}
+
 func (n *Server) guard() access.Guard {
 	return access.Guard{Node: n.cluster.Self, State: n.cluster.State, Leader: n.cluster.Raft.Leader, Refuse: writeError, Record: n.cfg.Record, Read: n.cluster.Read,
-		Address: func() string { return n.cluster.Mesh.Addr() }}
+		SignIns: &n.signIns, Outlive: n.outliveClient, Address: func() string { return n.cluster.Mesh.Addr() }}
 }
 
 // handle adapts a function to a handler: its value becomes JSON, its error an api.Error.

@@ -92,7 +92,7 @@ func (n *Server) deleteAPIToken(r *http.Request) (any, error) {
 	}
 	for id, t := range s.APITokens.All() {
 		if t.Name == r.PathValue("name") && access.MayManage(r.Context(), s, t) {
-			return struct{}{}, n.cluster.Propose(r.Context(), state.RevokeAPIToken{ID: id})
+			return n.revoke(r.Context(), t.Name, state.RevokeAPIToken{ID: id}, func(s *state.State, t state.APIToken) bool { return s.StemsFrom(t, id) })
 		}
 	}
 	return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("you have no API token called %.80q", r.PathValue("name")), Hint: "See isonomia api-token list."}

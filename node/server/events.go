@@ -48,7 +48,11 @@ func (n *streams) getEvents(w http.ResponseWriter, r *http.Request, call jsonLin
 		return
 	}
 	v := r.URL.Query()
-	q := api.EventQuery{Tail: tail, Follow: v.Get("follow") != "", System: v.Get("system"), Service: v.Get("service")}
+	q := api.EventQuery{Tail: tail, Follow: v.Get("follow") != "", System: v.Get("system"), Service: v.Get("service"), Search: v.Get("search"), Outcomes: v.Get("outcome")}
+	if _, err := api.ParseAuditOutcomes(q.Outcomes); err != nil {
+		writeError(w, err)
+		return
+	}
 	own, newest := log.Tail(tailAllLines)
 	if access.Node(r.Context()) == "" {
 		n.mergeEvents(w, r, call, log, own, newest, q)
@@ -67,7 +71,7 @@ func sendEvents(out *lines, events []api.Event, tail int) {
 }
 
 func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call jsonLinesCall, log *events.Log, all []api.Event, newest time.Time, q api.EventQuery) {
-	ask := url.Values{"tail": {strconv.Itoa(q.Tail)}, "system": {q.System}, "service": {q.Service}}
+	ask := url.Values{"tail": {strconv.Itoa(q.Tail)}, "system": {q.System}, "service": {q.Service}, "search": {q.Search}, "outcome": {q.Outcomes}}
 	seen := newStreamCursors(q.Tail)
 	for node, events := range n.peerEvents(w, r, call.WithQuery(ask)) {
 		for _, line := range events {
@@ -85,7 +89,7 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call jsonL
 	all = slices.DeleteFunc(all, hidden)
 	slices.SortStableFunc(all, func(a, b api.Event) int { return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Node, b.Node)) })
 	for i := max(0, len(all)-q.Tail); i < len(all); i++ {
-		all[i] = view.LabelEvent(n.cluster.State(), all[i])
+		all[i] = view.LabelEvent(n.cluster.State(), all[i].WithOutcome())
 	}
 	out := newLines(w)
 	sendEvents(out, all, q.Tail)
@@ -107,7 +111,7 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call jsonL
 		case <-r.Context().Done():
 			return
 		case e := <-merged:
-			if !hidden(e) && out.send(view.LabelEvent(n.cluster.State(), e)) != nil {
+			if !hidden(e) && out.send(view.LabelEvent(n.cluster.State(), e.WithOutcome())) != nil {
 				return
 			}
 		}

@@ -113,11 +113,29 @@ func (n *Server) postInvite(ctx context.Context, req api.Invitation) (any, error
 }
 
 func (n *Server) deletePerson(r *http.Request) (any, error) {
-	if err := n.cluster.Propose(r.Context(), state.RevokePerson{Name: r.PathValue("name")}); err != nil {
+	name := r.PathValue("name")
+	out, err := n.revoke(r.Context(), name, state.RevokePerson{Name: name}, func(_ *state.State, t state.APIToken) bool { return t.Owner == name })
+	if err != nil {
 		return nil, err
 	}
-	n.cfg.Emit(api.Event{Kind: "revoked", Message: fmt.Sprintf("user %s: the user's access was revoked by %s", r.PathValue("name"), access.Asker(r.Context(), ""))})
-	return struct{}{}, nil
+	n.cfg.Emit(api.Event{Kind: "revoked", Message: fmt.Sprintf("user %s: the user's access was revoked by %s", name, access.Asker(r.Context(), ""))})
+	return out, nil
+}
+
+// revoke proposes a revocation, and names the API tokens that it ends.
+func (n *Server) revoke(ctx context.Context, name string, revocation state.Command, ends func(*state.State, state.APIToken) bool) (api.Revocation, error) {
+	out := api.Revocation{Name: name, APITokens: []string{}}
+	s, err := n.cluster.Read(ctx)
+	if err != nil {
+		return out, err
+	}
+	for _, t := range s.APITokens.All() {
+		if ends(s, t) {
+			out.APITokens = append(out.APITokens, t.Name)
+		}
+	}
+	slices.Sort(out.APITokens)
+	return out, n.cluster.Propose(ctx, revocation)
 }
 
 // createToken stores a token that lives so long, and shows it once.

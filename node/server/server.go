@@ -31,6 +31,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/net/certificates"
 	"github.com/isonomia-mesh/isonomia/node/net/steering"
 	"github.com/isonomia-mesh/isonomia/node/rebuild"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/security/secrets"
 	"github.com/isonomia-mesh/isonomia/node/security/trust"
 	"github.com/isonomia-mesh/isonomia/node/server/fresh"
@@ -90,6 +91,7 @@ type Server struct {
 	sessions *sessions
 	door     vaultDoor
 	imports  *imports
+	signIns  access.SignIns
 
 	stopping <-chan struct{} // closed when Serve is to end
 }

@@ -114,7 +114,8 @@ func upgradeConnection(w http.ResponseWriter, r *http.Request) (upgradedConn, er
 	}
 	_ = conn.SetDeadline(time.Time{})
 	// A write error is ignored: if the caller has disconnected, the first read reports that.
-	_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+r.Header.Get("Upgrade")+"\r\n\r\n")
+	_, _ = buffered.WriteString("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + r.Header.Get("Upgrade") + "\r\n\r\n")
+	_ = buffered.Flush()
 	return upgradedConn{buffered, conn}, nil
 }
 

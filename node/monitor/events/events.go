@@ -3,6 +3,8 @@
 //
 //	FILE      JSON lines, an event each; at most 1 MiB
 //	FILE.1    those before
+//
+// The audit log has the same lines, but other rules for which it keeps: see audit.go.
 package events
 
 import (
@@ -28,26 +30,30 @@ const (
 
 // Log is the events of one node: the newest in memory, more in two files.
 type Log struct {
-	path string
+	path    string
+	isAudit bool
 
-	mu     sync.Mutex // guards what follows
-	file   *os.File
-	size   int64
-	recent []api.Event
-	wakes  map[chan struct{}]struct{}
+	mu       sync.Mutex // guards what follows
+	file     *os.File   // nil if it could not be opened again
+	isClosed bool
+	size     int64
+	recent   []api.Event
+	wakes    map[chan struct{}]struct{}
 }
 
 // Open reads the events of earlier runs. The file is made if there is none.
-func Open(path string) (*Log, error) {
-	l := &Log{path: path, wakes: map[chan struct{}]struct{}{}}
-	for _, p := range []string{path + ".1", path} {
+func Open(path string) (*Log, error) { return read(&Log{path: path}) }
+
+func read(l *Log) (*Log, error) {
+	l.wakes = map[chan struct{}]struct{}{}
+	for _, p := range []string{l.path + ".1", l.path} {
 		b, err := os.ReadFile(p)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("read events: %w", err)
 		}
 		l.load(b)
 	}
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	f, err := openForAppending(l.path)
 	if err != nil {
 		return nil, fmt.Errorf("open events: %w", err)
 	}
@@ -58,6 +64,10 @@ func Open(path string) (*Log, error) {
 	l.file, l.size = f, st.Size()
 	l.endTornLine()
 	return l, nil
+}
+
+func openForAppending(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 }
 
 // endTornLine ends a line that a crash cut, so that the next event does not become part of it.
@@ -79,6 +89,10 @@ func (l *Log) load(b []byte) {
 }
 
 func (l *Log) keep(e api.Event) {
+	if l.isAudit {
+		l.recent = append(withoutEarlierVersion(l.recent, e), e)
+		return
+	}
 	l.recent = append(l.recent, e)
 	if len(l.recent) > 2*inMemory {
 		l.recent = slices.Clone(l.recent[inMemory:])
@@ -89,12 +103,17 @@ func (l *Log) keep(e api.Event) {
 func (l *Log) Add(e api.Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.isAudit {
+		e = asRepeat(l.recent, e)
+	}
 	l.keep(e)
 	b, err := json.Marshal(e)
-	if err == nil && l.file != nil {
+	if err == nil && !l.isClosed {
 		b = append(b, '\n')
-		_, _ = l.file.Write(b) // without space on the disk the event is in memory only
-		if l.size += int64(len(b)); l.size > fileSize {
+		_, _ = l.file.Write(b) // without space on the disk, or without a file, the event is in memory only
+		if l.size += int64(len(b)); l.isAudit && l.size > auditFileSize {
+			l.rewrite()
+		} else if !l.isAudit && l.size > fileSize {
 			l.rotate()
 		}
 	}
@@ -106,7 +125,7 @@ func (l *Log) Add(e api.Event) {
 func (l *Log) rotate() {
 	_ = l.file.Close()
 	_ = os.Rename(l.path, l.path+".1")
-	l.file, _ = os.OpenFile(l.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	l.file, _ = openForAppending(l.path)
 	l.size = 0
 }
 
@@ -162,8 +181,6 @@ func (l *Log) watch() (<-chan struct{}, func()) {
 func (l *Log) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.file != nil {
-		_ = l.file.Close()
-		l.file = nil
-	}
+	_ = l.file.Close()
+	l.isClosed = true
 }

@@ -5,11 +5,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -52,7 +54,11 @@ type Guard struct {
 	State  func() *state.State
 	Leader func() string
 	Refuse func(http.ResponseWriter, error)
-	Record func(api.Event) // audits the changes requested here, and all requests refused to a person
+	Record func(api.Event) // audits the changes requested here, sign-ins, and all requests refused to a person
+
+	SignIns *SignIns // optional
+	// Outlive returns a context that ends with the server instead of the request. It is needed for a Result with Later.
+	Outlive func(request context.Context) (context.Context, context.CancelFunc)
 
 	Read    func(context.Context) (*state.State, error) // returns State as new as the leader's; needed for API tokens
 	Address func() string                               // where people log in at this node; optional
@@ -97,6 +103,8 @@ type subject struct {
 	Service  string   `json:"service"`
 	Services []string `json:"services"`
 	auditedRequestDetails
+
+	body []byte
 }
 
 func (a subject) String() string {
@@ -115,15 +123,8 @@ func about(r *http.Request) (a subject, err error) {
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	_ = json.Unmarshal(body, &a) // the handler says what is wrong with it
+	a.body = body
 	return a, nil
-}
-
-func isAudited(req *http.Request, needs Right) bool {
-	if strings.HasPrefix(req.URL.Path, tokensPath) { // readers make tokens too
-		return req.Method != http.MethodGet
-	}
-	isPreparation := strings.HasPrefix(req.URL.Path, "/v1/objects") || req.URL.Path == "/v1/deploy/turn" || req.URL.Path == "/v1/mounts" // the deployment itself is recorded
-	return needs >= Deploy && !isPreparation
 }
 
 // MaySee reports whether the caller may be told of a system. "" stands for the cluster itself.
@@ -146,9 +147,21 @@ func IsAdmin(ctx context.Context, s *state.State) bool {
 	return person == "" || p.Role == state.RoleAdmin
 }
 
-// Protect wraps a handler so that it serves only callers with the right needs. They must have it for the system that the
-// request names, unless the route is of no system.
-func (g Guard) Protect(needs Right, ofNoSystem bool, handler http.HandlerFunc) http.HandlerFunc {
+// Rule is what a Guard must know of a route.
+type Rule struct {
+	Needs      Right // for the system that the request names, unless the route is OfNoSystem
+	OfNoSystem bool
+	// FiltersBySystem refuses a request that names another system, although the route is OfNoSystem. An empty answer would say that the system has nothing.
+	FiltersBySystem bool
+
+	Operation string // the route's id
+	Summary   string // names the action in the audit log, unless actions.go has better words
+	Judge     Judge  // nil if a status of success means that the work is done
+}
+
+// Protect wraps a handler so that it serves only callers with the necessary right, and audits their requests.
+func (g Guard) Protect(rule Rule, handler http.HandlerFunc) http.HandlerFunc {
+	needs := rule.Needs
 	return func(w http.ResponseWriter, req *http.Request) {
 		by, s := callerOf(req.Context()), g.State()
 		a, err := subject{}, error(nil)
@@ -163,26 +176,30 @@ func (g Guard) Protect(needs Right, ofNoSystem bool, handler http.HandlerFunc) h
 		if has, who := rightOf(by, s, g.Node, g.Leader()); err == nil && has < needs && !scrapes {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs.action()), Hint: g.remedy(by, needs, req.URL.Path)}
 		}
-		if err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && !ofNoSystem {
+		if err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && (!rule.OfNoSystem || rule.FiltersBySystem && a.System != "") {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only, and has no access to other systems", p.Name, p.Role, strings.Join(p.Systems, ", ")),
 				Hint: "Name the system: --system " + p.Systems[0]}
 		}
-		changes := by.node == "" && isAudited(req, needs)
-		if err != nil {
-			if (by.person != "" || changes) && p.Role != state.RoleMetrics { // workers see such tokens, and could flood the log
-				g.note(req, by, a, err.Error())
+		isUser := by.person != "" && p.Role != state.RoleMetrics // workers see the tokens for metrics, and could flood the log
+		if isUser && p.Role != "" && g.SignIns != nil && g.SignIns.begins(by, time.Now()) {
+			g.Record(signInEntry(by, ownerOf(s, by.person), p.Role))
+		}
+		changes := by.node == "" && p.Role != state.RoleMetrics && isAudited(req, needs)
+		switch {
+		case err != nil:
+			if isUser || changes {
+				failure := &api.Error{Message: err.Error()}
+				errors.As(err, &failure)
+				g.describe(req, rule, s, a).note(resultOfError(failure), true)
 			}
 			g.Refuse(w, err)
-			return
-		}
-		answer := &watched{ResponseWriter: w, status: http.StatusOK}
-		handler(answer, req)
-		outcome := "done"
-		if answer.status >= http.StatusBadRequest {
-			outcome = "failed: " + answer.why()
-		}
-		if changes {
-			g.note(req, by, a, outcome)
+		case changes:
+			g.serveAndNote(w, req, g.describe(req, rule, s, a), rule.Judge, handler)
+		default:
+			answer := &watched{ResponseWriter: w}
+			if handler(answer, req); isUser && answer.status == http.StatusForbidden { // some handlers check further rights
+				g.describe(req, rule, s, a).note(resultOfError(answer.failure()), true)
+			}
 		}
 	}
 }
@@ -198,51 +215,6 @@ func (g Guard) remedy(by caller, needs Right, path string) string {
 	}
 	return fmt.Sprintf("Log in, and repeat the command. On a manager:\n  isonomia people invite NAME --role %s > token.txt\n"+
 		"Then here:\n  isonomia login NAME@%s --token-file token.txt", role, g.Address())
-}
-
-// note records a request, its sender and its outcome.
-func (g Guard) note(req *http.Request, by caller, a subject, outcome string) {
-	what := strings.TrimSpace(strings.TrimPrefix(req.URL.Path, "/v1/") + " " + a.String())
-	event := api.Event{Kind: "audit", By: cmp.Or(by.name, "unknown"), From: by.from}
-	if req.Method != http.MethodPost {
-		what = strings.ToLower(req.Method) + " " + what
-	} else if action := a.describeAsCLICommand(req.URL.Path); action != "" {
-		event.Summary = truncateAuditField(action) + ": " + truncateAuditField(outcome)
-	}
-	system, service := a.auditSystemAndService(req.URL.Path)
-	event.System, event.Service = truncateAuditField(system), truncateAuditField(service)
-	event.Message = truncateAuditField(what) + ": " + truncateAuditField(outcome)
-	g.Record(event)
-}
-
-// watched remembers how a request was answered.
-type watched struct {
-	http.ResponseWriter
-	status int
-	text   []byte // the beginning of an error
-}
-
-func (w *watched) WriteHeader(status int) {
-	w.status = status
-	w.ResponseWriter.WriteHeader(status)
-}
-
-func (w *watched) Write(b []byte) (int, error) {
-	if room := 1<<10 - len(w.text); w.status >= http.StatusBadRequest && room > 0 {
-		w.text = append(w.text, b[:min(len(b), room)]...)
-	}
-	return w.ResponseWriter.Write(b)
-}
-
-// Unwrap returns the underlying writer, for http.ResponseController.
-func (w *watched) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-func (w *watched) why() string {
-	var e api.Error
-	if json.Unmarshal(w.text, &e) == nil && e.Message != "" {
-		return e.Message
-	}
-	return http.StatusText(w.status)
 }
 
 // MayCompose returns an error unless a node may ask the leader for a new generation. A worker may only ask to replace

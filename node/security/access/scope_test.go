@@ -32,9 +32,12 @@ func TestRoleForOneSystem(t *testing.T) {
 		{Look, "GET", "/v1/status", "", false},
 		{Look, "GET", "/v1/status?system=shop", "", true},
 		{Look, "GET", "/v1/members", "", true},
+		{Look, "GET", "/v1/backup/status", "", true},
+		{Look, "GET", "/v1/backup/status?system=shop", "", true},
+		{Look, "GET", "/v1/backup/status?system=other", "", false},
 	} {
 		answered := false
-		handler := guard.Protect(tc.needs, tc.path == "/v1/members", func(http.ResponseWriter, *http.Request) { answered = true })
+		handler := guard.Protect(Rule{Needs: tc.needs, OfNoSystem: tc.path == "/v1/members" || strings.HasPrefix(tc.path, "/v1/backup/"), FiltersBySystem: true}, func(http.ResponseWriter, *http.Request) { answered = true })
 		handler(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, tc.method, tc.path, strings.NewReader(tc.body)))
 		if answered != tc.want {
 			t.Errorf("%s %s %s: answered: %v", tc.method, tc.path, tc.body, answered)

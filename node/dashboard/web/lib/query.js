@@ -49,6 +49,7 @@ class Query {
       const result = await settle(get(this.route, this.params));
       if (signal.aborted) return;
       this.result.set({ data: this.result.value.data, ...result });
+      if (result.error?.code === "denied") return; // asking again gives no right, and each refusal is audited
       // The pause gives a busy node time for other work.
       await sleep(result.error ? RETRY_MS : (interval ?? Math.min(performance.now() - began, MAX_PAUSE_MS)));
       if (!result.error && !interval && seen === revision.value) await nextRevision();

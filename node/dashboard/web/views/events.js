@@ -1,4 +1,4 @@
-// What nodes noticed, and what people asked for.
+// What nodes noticed.
 import { Search } from "../components/controls.js";
 import { table } from "../components/lists.js";
 import { empty, loaded, PageHeader, partial } from "../components/page.js";
@@ -34,7 +34,7 @@ export const eventRows = (events) =>
     ],
   );
 
-/** @param {{route: "/v1/events" | "/v1/audit", of?: Params}} props */
+/** @param {{route: "/v1/events", of?: Params}} props */
 export function EventTable({ route, of }) {
   const [search] = useParam("q");
   const members = useQuery("/v1/members").data?.members.map(({ status }) => status);
@@ -62,13 +62,4 @@ export function EventTable({ route, of }) {
 export const Events = () => [
   h(PageHeader, { title: "Events", about: "Events that the nodes recorded, newest first." }),
   h(EventTable, { route: "/v1/events" }),
-];
-
-export const Audit = () => [
-  h(PageHeader, { title: "Audit", about: "Who requested which change, in the dashboard or on the command line." }),
-  loaded(useQuery("/v1/entrance"), ({ caller }) =>
-    caller?.may_operate !== false
-      ? h(EventTable, { route: "/v1/audit" })
-      : empty("lock", "Only admins read the audit log", `Your role is ${caller.role}.`),
-  ),
 ];
