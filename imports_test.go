@@ -48,6 +48,7 @@ var groups = []struct{ members, imports set }{
 	{"snapshotstore/...", ""},
 	{networking, decisions},
 	{"activate/...", nouns + "snapshotstore/tree"},
+	{"node/api/message/...", "node/api model/state model/config/diagnostic"},
 	{"node/api/...", ""},
 	{proxy, networking + "activate/mirror/... model/state model/budget mesh"}, // it works without agent and log
 	{"node/client/...", decisions + containers + "mesh snapshotstore/tree snapshotstore/upload node/api/... node/locate"},

@@ -24,7 +24,7 @@ func newAlertsCommand(c *console) *cobra.Command {
 			"This command also works while the cluster has no leader.",
 		Example: "  isonomia alerts\n  isonomia alerts receiver add ops slack < url.txt\n  isonomia alerts test\n  isonomia alerts silence --on n3 --for 2h",
 		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
-			return c.printJSONOrText(all, c.addContextToHintCommands(renderAlerts(all, c.now(), c.paint(), c.wrapWidth())))
+			return c.printJSONOrText(all, c.withContextFlag(renderAlerts(all, c.now(), c.paint(), c.wrapWidth())))
 		}),
 	}, newReceiverCommand(c), newAlertsTestCommand(c), newSilenceCommand(c), newAlertsTimingCommand(c))
 }

@@ -18,10 +18,10 @@ import (
 func newSnapshotExportCommand(c *console) *cobra.Command {
 	var system, output, part string
 	cmd := &cobra.Command{
-		Use:   "export SERVICE[@GENERATION]",
+		Use:   "export SERVICE[@NUMBER]",
 		Short: "Write a snapshot to a tar archive",
 		Long: "Write a snapshot of a volume or database as a plain tar archive, so that you can use the data elsewhere. The command exports\n" +
-			"the newest snapshot, unless GENERATION gives the number of another snapshot.\n\n" +
+			"the newest snapshot, unless NUMBER names another snapshot.\n\n" +
 			"If the type of the service has changed, write SERVICE/TYPE to export a snapshot that was taken under the earlier type.",
 		Example: "  isonomia snapshots export uploads -o uploads.tar\n  isonomia snapshots export uploads@12 | tar -tv",
 		Args:    between(1, 1),
@@ -96,9 +96,9 @@ func newSnapshotImportCommand(c *console) *cobra.Command {
 func newSnapshotDiffCommand(c *console) *cobra.Command {
 	var system string
 	cmd := &cobra.Command{
-		Use:   "diff SERVICE@GENERATION [GENERATION]",
+		Use:   "diff SERVICE@NUMBER [NUMBER]",
 		Short: "Show which files differ between two snapshots",
-		Long: "Show which files differ between two snapshots of a volume or service. Each GENERATION is the number of a snapshot. Without a\n" +
+		Long: "Show which files differ between two snapshots of a volume or service. Each NUMBER is that of a snapshot. Without a\n" +
 			"second number, the first snapshot is compared with the newest snapshot.",
 		Example: "  isonomia snapshots diff uploads@11\n  isonomia snapshots diff uploads@11 12 --json",
 		Args:    between(1, 2),

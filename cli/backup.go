@@ -158,7 +158,7 @@ func showBackupProblems(ctx context.Context, c *console, client *api.Client, sys
 	problems := slices.DeleteFunc(all.Problems, func(p api.Problem) bool {
 		return system != "" && p.System != "" && p.System != system || !api.ConcernsBackups(p.Code)
 	})
-	fmt.Fprint(c.out, c.addContextToHintCommands(renderProblems(problems, system, c.now(), c.paint(), c.wrapWidth())))
+	fmt.Fprint(c.out, c.withContextFlag(renderProblems(problems, system, c.now(), c.paint(), c.wrapWidth())))
 	return err
 }
 

@@ -26,10 +26,10 @@ func newBackupFetchCommand(c *console) *cobra.Command {
 	var key recoveryKey
 	var system, archive, part string
 	cmd := &cobra.Command{
-		Use:   "fetch [SERVICE[@GENERATION] [DIRECTORY]]",
+		Use:   "fetch [SERVICE[@NUMBER] [DIRECTORY]]",
 		Short: "Download a service's data from a backup, without a cluster",
 		Long: "Download a volume, host path or service from a backup, and unpack it into a new directory. The directory is DIRECTORY, or\n" +
-			"by default SERVICE-GENERATION, where GENERATION is the number of the snapshot. With --output, the command instead writes a\n" +
+			"by default SERVICE-NUMBER, where NUMBER is that of the snapshot. With --output, the command instead writes a\n" +
 			"tar archive that isonomia snapshots import accepts. Without SERVICE, the command lists the backups and the contents of one\n" +
 			"backup.\n\n" +
 			"The command needs no running cluster, and writes nothing to the remote (the backup destination). During the download, a\n" +
@@ -76,7 +76,7 @@ func (c *console) showBackupContents(all api.BackupContents, system string) erro
 	}
 	snaps.head(c.paint(), "SYSTEM", "SERVICE", "TYPE", "SNAPSHOT", "AGO", "SIZE", "VERDICT")
 	for _, s := range all.Snapshots {
-		snaps.row(plain(s.System), plain(cmp.Or(s.HostPath, s.Service)), plain(s.Type), plain(number(s.Generation)), plain(ago(c.now(), s.At)), plain(byteSize(s.Size)), plain(s.Verdict))
+		snaps.row(plain(s.System), plain(cmp.Or(s.HostPath, s.Name)), plain(s.Type), plain(number(s.Generation)), plain(ago(c.now(), s.At)), plain(byteSize(s.Size)), plain(s.Verdict))
 	}
 	return c.printJSONOrText(all, fmt.Sprintf("%s\nBackup %s holds:\n%s", backups.render(c.wrapWidth()), oneLine(all.Backup.ID), snaps.render(c.wrapWidth())))
 }
@@ -104,7 +104,7 @@ func (c *console) fetchServiceBackup(ctx context.Context, backup *node.OfflineBa
 	}
 	if generation == 0 {
 		for _, reason := range backup.PassedOver(snap) {
-			c.warn(oneLine(fmt.Sprintf("taking snapshot %d of %s: %s", snap.Generation, snap.Service, reason)))
+			c.warn(oneLine(fmt.Sprintf("taking snapshot %d of %s: %s", snap.Generation, snap.Name, reason)))
 		}
 	}
 	path, err := filepath.Abs(cmp.Or(archive, strings.Join(args[1:], ""), fmt.Sprintf("%s-%d", snap.Service, snap.Generation)))
@@ -119,7 +119,7 @@ func (c *console) fetchServiceBackup(ctx context.Context, backup *node.OfflineBa
 	if err != nil {
 		return err
 	}
-	meter, what := c.newDownloadProgress(), fmt.Sprintf("snapshot %d of %s/%s", snap.Generation, snap.System, snap.Service)
+	meter, what := c.newDownloadProgress(), fmt.Sprintf("snapshot %d of %s/%s", snap.Generation, snap.System, strings.TrimLeft(snap.Name, "./"))
 	export := func(w io.Writer) error {
 		return backup.ExportPart(ctx, snap, part, scratch, w, func(done, total int64) { meter.update(what, done, total) })
 	}

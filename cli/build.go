@@ -102,7 +102,7 @@ func newPushCommand(c *console) *cobra.Command {
 func (c *console) reportImages(images []client.BuiltImage, err error, quiet bool, done string) error {
 	switch {
 	case err != nil:
-		return c.renderModelError(err)
+		return err
 	case c.json:
 		return printList(c, images)
 	case quiet:

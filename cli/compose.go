@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
 	"github.com/isonomia-mesh/isonomia/node/client/source"
@@ -58,23 +59,10 @@ func (p *composeState) loadOptions(path string) (opts compose.Options, ok bool) 
 	return client.FindCompose(path, p.options())
 }
 
-// toComposePositions rewrites the positions in a message about the generated model, so that they point into the Compose file.
-func (p *composeState) toComposePositions(text string) string {
-	if p.model == nil {
-		return text
-	}
-	return p.model.Relocate(text)
-}
-
-func (p *composeState) allToComposePositions(texts []string) {
-	for i, text := range texts {
-		texts[i] = p.toComposePositions(text)
-	}
-}
-
 // showComposeDiagnostics prints the warnings of a translation that this command has not shown yet. With --json, it leaves them in m.Warnings instead.
 func (c *console) showComposeDiagnostics(m *client.Model) {
 	before := c.compose.model
+	c.labels = c.labels.With(label.Set{Compose: true, Services: m.Source.Labels})
 	if c.compose.model = m.Compose; c.json {
 		return
 	}
@@ -103,7 +91,7 @@ func newConfigConvertCommand(c *console) *cobra.Command {
 			}
 			loaded, err := client.Convert(cmd.Context(), client.LoadOptions{Compose: opts, Loaded: c.showDiagnostics})
 			if err != nil {
-				return c.renderModelError(err)
+				return err
 			}
 			m := c.compose.model
 			if c.json {

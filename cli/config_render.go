@@ -127,7 +127,7 @@ func (c *console) resolveProject(ctx context.Context, services []string, skip co
 	opts.Services = services
 	r := compose.Resolve(ctx, opts, skip)
 	if r.Diagnostics.HasErrors() {
-		return nil, c.renderModelError(&client.ModelError{Diagnostics: r.Diagnostics, Source: r.Source})
+		return nil, &client.ModelError{Diagnostics: r.Diagnostics, Source: r.Source}
 	}
 	if len(r.Diagnostics) > 0 {
 		fmt.Fprintln(c.err, r.Diagnostics.Text(r.Source, c.width, c.colorErr))

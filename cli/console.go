@@ -37,7 +37,7 @@ type console struct {
 
 	reservesOut bool // stdout is only for the output of a remote command
 
-	planWarnings []string // of the plan that was shown last
+	announcedSkips []string // Plan.SkippedSnapshots of the plan that was shown last
 
 	node    string // --node
 	context string // --context
@@ -49,7 +49,7 @@ type console struct {
 	commands        []string     // the names that hints give their --context
 
 	compose composeState
-	labels  label.Set // of the system, for a command that works on data
+	labels  label.Set // of the system, once the command has asked for its status or loaded its model
 
 	connected *client.Client // nil until connect
 	clients   []*api.Client  // all that client has returned
@@ -120,20 +120,20 @@ func (c *console) display() progress.Display {
 
 // sayf writes one line for people.
 func (c *console) sayf(format string, args ...any) {
-	fmt.Fprintln(c.talk(), c.adaptHintToCommandLine(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(c.talk(), c.prepare(fmt.Sprintf(format, args...)))
 }
 
 // warn writes a warning to stderr. Under --json it does nothing, because the answer contains the warning.
 func (c *console) warn(text string) {
 	if text != "" && !c.json {
-		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("warning:"), cleanText(c.adaptHintToCommandLine(text)))
+		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("warning:"), cleanText(c.prepare(text)))
 	}
 }
 
 // note tells of something that the answer does not. It writes to stderr, also under --json.
 func (c *console) note(text string) {
 	if text != "" {
-		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("note:"), cleanText(text))
+		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("note:"), cleanText(c.prepare(text)))
 	}
 }
 
@@ -195,7 +195,7 @@ func (c *console) confirm(ctx context.Context, question string) error {
 	if c.cannotAsk() {
 		return usagef("add --yes to go ahead without being asked for confirmation", "cannot ask for confirmation: %q needs a terminal", question)
 	}
-	fmt.Fprintf(c.err, "%s [y/N] ", c.prefixClusterAndSystem(question))
+	fmt.Fprintf(c.err, "%s [y/N] ", c.prefixClusterAndSystem(c.prepare(question)))
 	answer := make(chan string, 1)
 	go func() { // a read of a terminal cannot be interrupted; the process ends soon after ctx does
 		line, _ := c.in.ReadString('\n')

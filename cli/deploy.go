@@ -13,7 +13,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
 )
@@ -251,7 +250,7 @@ func (op *operation) execute(ctx context.Context) error {
 	}
 	d, err := op.workflow().Submit(ctx, op.change(ctx))
 	if err != nil {
-		return op.renderModelError(err)
+		return err
 	}
 	defer d.Close()
 	op.accepted = true
@@ -302,7 +301,7 @@ func (op *operation) finish(ctx context.Context, d *client.Deployment, last api.
 	gc, err := op.workflow().Finish(ctx, d)
 	if gc != nil {
 		if op.deleted = gc.States; !op.json {
-			renderGC(op.out, *gc, label.Set{Services: last.Status.Labels}, op.now())
+			op.showGC(op.out, *gc)
 		}
 	}
 	if err != nil {
@@ -327,10 +326,9 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 
 // review shows the plan.
 func (op *operation) review(_ context.Context, plan api.Plan) error {
-	op.compose.allToComposePositions(plan.Warnings)
-	op.planWarnings = plan.Warnings
+	op.announcedSkips = plan.SkippedSnapshots
 	op.printContext()
-	fmt.Fprint(op.talk(), op.addContextToHintCommands(renderPlan(plan, op.paint(), op.wrapWidth())))
+	fmt.Fprint(op.talk(), op.withContextFlag(renderPlan(plan, op.paint(), op.wrapWidth())))
 	return nil
 }
 

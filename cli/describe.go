@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/monitor/graph"
@@ -89,7 +90,7 @@ func (d *systemDescriber) loadSystemGraph(cmd *cobra.Command, args []string) (ap
 		if !cmd.Flags().Changed("system") {
 			d.name = cmp.Or(m.Config.System, d.name)
 		}
-		labels := label.Set{Compose: d.compose.model != nil, Services: m.Source.Labels}
+		labels := message.Reader{Labels: label.Set{Compose: d.compose.model != nil, Services: m.Source.Labels}}
 		return graph.Labelled(graph.OfModel(d.name, m.Config), m.Config, labels), nil
 	}
 	if len(d.given) > 0 {

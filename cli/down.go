@@ -80,7 +80,8 @@ func (op *operation) down(ctx context.Context, down compose.Down) error {
 	case !errors.Is(err, errNothingToUndeploy):
 		return err
 	case op.deleteState && status.Generation > 0:
-		return op.deleteRetainedData(ctx, label.Set{Services: status.Labels})
+		op.learnLabels(status)
+		return op.deleteRetainedData(ctx)
 	}
 	return op.reportNothingRuns(status)
 }
@@ -155,7 +156,7 @@ func (op *operation) localProject(ctx context.Context, named []string, last *com
 
 func (op *operation) explainUnreadableProject(err error) error {
 	op.sayf("To act on all services of the project without reading its files, use -p %s without -f.", op.req.System)
-	return op.renderModelError(err)
+	return err
 }
 
 // composeHistory returns the last Compose project of the system and, if asked, the earlier ones. It returns none for an HCL model.
@@ -209,7 +210,7 @@ func (op *operation) tellWhatStays(r compose.Removal) {
 		op.note("these services keep running, because their profiles are not enabled: " + strings.Join(r.Disabled, ", ") + ". To remove them, add --profile '*'")
 	}
 	for _, volume := range state.SortedKeys(r.Kept) {
-		op.note(op.adaptHintToCommandLine(fmt.Sprintf("the data of %s is kept, because %s. To delete it: isonomia down --volumes %s", op.labels.Of(volume), r.Kept[volume], volume)))
+		op.note(fmt.Sprintf("the data of %s is kept, because %s. To delete it: isonomia down --volumes %s", volume, r.Kept[volume], volume))
 	}
 	if op.dryRun && op.deleteState {
 		op.sayf("The data of %s would be deleted.", op.whoseDataIsDeleted())
@@ -240,7 +241,7 @@ func (op *operation) deletedServices() []string {
 }
 
 // deleteRetainedData implements "down --volumes" for services that are already undeployed.
-func (op *operation) deleteRetainedData(ctx context.Context, labels label.Set) error {
+func (op *operation) deleteRetainedData(ctx context.Context) error {
 	req := api.GCRequest{System: op.req.System, Services: op.deletedServices(), Undeployed: true, DryRun: true}
 	gc, err := op.client.GC(ctx, req)
 	if err != nil {
@@ -249,7 +250,7 @@ func (op *operation) deleteRetainedData(ctx context.Context, labels label.Set) e
 	if !op.dryRun && len(gc.States) > 0 {
 		var names []string
 		for _, state := range gc.States {
-			names = append(names, labels.Of(state.Service))
+			names = append(names, op.labels.Of(state.Service))
 		}
 		if !op.yes {
 			if err := op.confirm(ctx, "Delete the data of "+oneLine(strings.Join(slices.Compact(names), ", "))+"? A last snapshot is kept if it fits on the disk."); err != nil {
@@ -262,7 +263,7 @@ func (op *operation) deleteRetainedData(ctx context.Context, labels label.Set) e
 		}
 	}
 	if op.deleted = gc.States; !op.json {
-		renderGC(op.out, gc, labels, op.now())
+		op.showGC(op.out, gc)
 	}
 	if err := phrase.NotDeleted(gc); err != nil && !op.dryRun {
 		return err

@@ -102,11 +102,11 @@ func (c *console) showDrill(d api.Drill) error {
 			c.warn(oneLine(note))
 		}
 		for line := range strings.SplitSeq("The "+d.String(), "\n") {
-			c.sayf("%s", oneLine(c.labels.In(line)))
+			c.sayf("%s", oneLine(line))
 		}
 		for _, store := range d.Stores {
 			if store.Service != d.Service {
-				c.sayf("  with snapshot %d of %s: %s", store.Generation, oneLine(c.labels.Of(store.Service)), store.Verdict)
+				c.sayf("  with snapshot %d of %s: %s", store.Generation, oneLine(store.Service), store.Verdict)
 			}
 		}
 		for _, o := range d.LeftOut {

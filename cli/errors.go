@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
@@ -51,7 +50,7 @@ func explain(err error) *api.Error {
 
 // fail reports err in the form asked for and returns the exit code.
 func (c *console) fail(err error) int {
-	e := explain(err)
+	e := c.prepareError(explain(err))
 	failed, _ := errors.AsType[*client.ServiceError](err)
 	if c.json {
 		c.failJSON(e, failed)
@@ -62,7 +61,6 @@ func (c *console) fail(err error) int {
 }
 
 func (c *console) failJSON(e *api.Error, failed *client.ServiceError) {
-	e = c.adaptErrorHints(e)
 	body := map[string]any{"error": e}
 	if failed != nil {
 		body["error"] = struct {
@@ -74,7 +72,6 @@ func (c *console) failJSON(e *api.Error, failed *client.ServiceError) {
 }
 
 func (c *console) failText(e *api.Error, failed *client.ServiceError) {
-	e = c.adaptErrorHints(e)
 	paint := painter{c.colorErr}
 	if len(e.Diagnostics) > 0 { // each has its own position and hint
 		fmt.Fprintf(c.err, "%s the model has %s\n", paint.red("isonomia:"), count(len(e.Diagnostics), "problem"))
@@ -87,7 +84,7 @@ func (c *console) failText(e *api.Error, failed *client.ServiceError) {
 	if e.Where != "" && !strings.Contains(e.Message, e.Where) {
 		where = e.Where + ": "
 	}
-	fmt.Fprintf(c.err, "%s %s\n", paint.red("isonomia:"), cleanText(c.labels.In(where+wording.Plain(e.Message))))
+	fmt.Fprintf(c.err, "%s %s\n", paint.red("isonomia:"), cleanText(where+e.Message))
 	if failed != nil && failed.Output != "" {
 		fmt.Fprintln(c.err, "Its last output:")
 		fmt.Fprint(c.err, indent(cleanText(failed.Output), "  | "))

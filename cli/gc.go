@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/client/phrase"
 )
 
@@ -85,7 +84,7 @@ func (g *collection) run(ctx context.Context) error {
 		return g.done(found, "There is nothing to delete.")
 	}
 	if !g.yes {
-		renderGC(g.talk(), found, label.Set{}, g.now())
+		g.showGC(g.talk(), found)
 		if err := g.confirm(ctx, "Delete?"); err != nil {
 			return err
 		}
@@ -104,7 +103,7 @@ func (g *collection) done(gc api.GC, nothing string) error {
 		if err := g.printJSON(gc); err != nil {
 			return err
 		}
-	} else if renderGC(g.out, gc, label.Set{}, g.now()); nothing != "" {
+	} else if g.showGC(g.out, gc); nothing != "" {
 		g.sayf("%s", nothing)
 	}
 	return phrase.NotDeleted(gc)
@@ -138,10 +137,16 @@ func renderPackages(w io.Writer, nodes []api.CollectedPackages) {
 	}
 }
 
-// renderGC lists what gc has found or deleted. The command gc passes no labels, because its --service takes the names of the model.
-func renderGC(w io.Writer, gc api.GC, labels label.Set, now time.Time) {
+func (c *console) showGC(w io.Writer, gc api.GC) {
+	var text strings.Builder
+	renderGC(&text, gc, c.now())
+	fmt.Fprint(w, c.prepare(text.String()))
+}
+
+// renderGC lists what gc has found or deleted.
+func renderGC(w io.Writer, gc api.GC, now time.Time) {
 	for _, s := range gc.States {
-		line := fmt.Sprintf("data of %s on %s: %s", labels.Of(s.Service), s.Node, s.Why)
+		line := fmt.Sprintf("data of %s on %s: %s", s.Service, s.Node, s.Why)
 		if !s.At.IsZero() && !s.Deleted {
 			line += "; last used " + ago(now, s.At) + " ago"
 		}
@@ -158,9 +163,9 @@ func renderGC(w io.Writer, gc api.GC, labels label.Set, now time.Time) {
 		fmt.Fprintln(w, oneLine(line))
 	}
 	for _, k := range gc.Kept {
-		line := fmt.Sprintf("data of %s on %s is kept: %s", labels.Of(k.Service), k.Node, k.Why)
+		line := fmt.Sprintf("data of %s on %s is kept: %s", k.Service, k.Node, k.Why)
 		if k.Node == "" {
-			line = fmt.Sprintf("a snapshot of %s is kept: %s", labels.Of(k.Service), k.Why)
+			line = fmt.Sprintf("a snapshot of %s is kept: %s", k.Service, k.Why)
 		}
 		fmt.Fprintln(w, oneLine(line))
 	}

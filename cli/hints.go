@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
+	"github.com/isonomia-mesh/isonomia/node/api/message"
 )
 
 // recordFlagsForHints records the command's system and context, so that the commands suggested in hints get the same --system and --context.
@@ -24,13 +24,14 @@ func (c *console) recordFlagsForHints(cmd *cobra.Command) {
 	}
 }
 
-// adaptHintToCommandLine adds --system and --context to the commands that a text suggests, and rewrites model positions to Compose file positions.
-func (c *console) adaptHintToCommandLine(text string) string {
-	return c.addContextToHintCommands(hint.ForSystem(c.system, c.compose.toComposePositions(text)))
+// prepare returns a text as people see it: with the Compose file's names, and with --system and --context in the commands that it suggests.
+func (c *console) prepare(text string) string {
+	return c.withContextFlag(message.Reader{System: c.system, Labels: c.labels}.Prepare(text))
 }
 
-// addContextToHintCommands adds the user's --context to each command that a text suggests. Without it, a pasted command would go to another cluster.
-func (c *console) addContextToHintCommands(text string) string {
+// withContextFlag adds the user's --context to each command that a text suggests. Without it, a pasted command would go to another cluster.
+// It is all that a screen of the node's texts needs, because the node has prepared those.
+func (c *console) withContextFlag(text string) string {
 	if len(c.commands) == 0 {
 		return text
 	}
@@ -38,22 +39,19 @@ func (c *console) addContextToHintCommands(text string) string {
 	return suggested.ReplaceAllString(text, "isonomia --context "+c.context+" $1")
 }
 
-// adaptErrorHints returns a copy of e in which adaptHintToCommandLine has been applied to the message, the hint and the diagnostics.
-func (c *console) adaptErrorHints(e *api.Error) *api.Error {
-	out := *e
-	out.Where, out.Hint, out.Diagnostics = c.compose.toComposePositions(e.Where), c.adaptHintToCommandLine(e.Hint), nil
-	if e.Code != api.CodeUsage { // a usage error quotes the command as it was typed, so leave that unchanged
-		out.Message = c.adaptHintToCommandLine(e.Message)
-	}
-	const label = "\n  hint: " // in a diagnostic, the lines before this label quote the user's file, and must stay unchanged
-	for _, d := range e.Diagnostics {
-		if quote, advice, _ := strings.Cut(d, label); strings.Contains(advice, "isonomia") {
-			if !strings.Contains(advice, "\n    isonomia ") { // a command that has no line of its own may be wrapped, and could not be pasted
-				advice = oneLine(advice) + "\n"
-			}
-			d = quote + label + c.adaptHintToCommandLine(advice)
+// prepareError returns an error as the terminal and --json show it.
+func (c *console) prepareError(e *api.Error) *api.Error {
+	given := *e
+	if model := c.compose.model; model != nil {
+		given.Problems = nil
+		for _, d := range e.Problems {
+			given.Problems = append(given.Problems, model.Relocate(d))
 		}
-		out.Diagnostics = append(out.Diagnostics, c.compose.toComposePositions(d))
 	}
-	return &out
+	out := message.PrepareError(&given, c.prepare, message.Style{Width: c.width, Color: c.colorErr && !c.json})
+	if e.Code == api.CodeUsage { // a usage error quotes the command as it was typed
+		out.Message = e.Message
+	}
+	out.Where = c.labels.Name(out.Where)
+	return out
 }

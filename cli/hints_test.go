@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -14,7 +15,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message"
 	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
 )
 
@@ -45,10 +49,34 @@ func TestErrorsNameTheirSystem(t *testing.T) {
 		wantContains(t, got.out+got.err, "isonomia restore --system shop db helps", "See isonomia status --system shop.")
 	}
 	wantContains(t, invoke(t, n, []string{"status"}).err, "See isonomia status.")
+}
 
-	const quote = "a.hcl:1: error: no secret\n  1 | # isonomia deploy\n  hint: "
-	got := (&console{system: "shop"}).adaptErrorHints(&api.Error{Diagnostics: []string{quote + "Set it: isonomia secret\n  set key\n"}})
-	wantContains(t, got.Diagnostics[0], quote+"Set it: isonomia secret set --system shop key")
+func TestErrorsReadTheSameInJSON(t *testing.T) {
+	t.Parallel()
+	source := state.Source{Files: map[string][]byte{"a.hcl": []byte("# isonomia deploy")}}
+	problem := config.Diagnostic{Severity: config.SeverityError, Summary: "no secret", Hint: "Set it: isonomia secret set key", Subject: config.Range{File: "a.hcl", Line: 1, Column: 3}}
+	for _, c := range []struct {
+		refusal api.Error
+		want    []string
+	}{
+		{api.Error{Code: api.CodeConflict, Where: "volume-db", Message: "the state of volume-db is lost", Hint: "See isonomia snapshots volume-db."},
+			[]string{"isonomia: the data of volume db is lost\n", "hint: See isonomia snapshots --system wiki db.\n"}},
+		{*message.InvalidModel(config.Diagnostics{problem}, source, false), []string{"a.hcl:1:3: error", "| # isonomia deploy\n", "isonomia secret set --system wiki key"}},
+	} {
+		n := newFakeNode(t)
+		n.answer("GET /v1/status", composeStatus())
+		n.refuse("/", c.refusal)
+		shown := invoke(t, n, strings.Fields("snapshots --system wiki")).err
+		wantContains(t, shown, c.want...)
+
+		var answer struct{ Error api.Error }
+		testkit.Check(t, json.Unmarshal([]byte(invoke(t, n, strings.Fields("snapshots --system wiki --json")).out), &answer))
+		if e := answer.Error; len(c.refusal.Problems) == 0 {
+			wantContains(t, shown, e.Message, e.Hint)
+		} else if wantContains(t, shown, e.Diagnostics[0], e.Problems[0].Hint); e.Problems[0].At.Column != 3 {
+			t.Errorf("the position is %+v", e.Problems[0].At)
+		}
+	}
 }
 
 // TestHintsCanBePasted reads all texts of the product. The flags of a suggested command must exist. A text of the command
@@ -64,11 +92,11 @@ func TestHintsCanBePasted(t *testing.T) {
 				t.Errorf("%s: %q: there is no such flag", at, m[0])
 			}
 		}
-		completes := []string{"Hint", "hint", "Errorf", "usagef", "withHint", "sayf", "printJSONOrSayf", "warn", "addWarning", "hinted", "adaptHintToCommandLine", "ForSystem"}
+		completes := []string{"Hint", "hint", "Errorf", "usagef", "withHint", "sayf", "printJSONOrSayf", "warn", "addWarning", "note", "prepare", "Prepare"}
 		noHint := []string{"Long", "Short", "Example", "StringVar", "why"}
 		safe := func(name string) bool { return slices.Contains(completes, name) || slices.Contains(noHint, name) }
 		if strings.HasPrefix(at.Filename, "../cli/") && hint.ForSystem("shop", text) != text && !slices.ContainsFunc(within, safe) {
-			t.Errorf("%s: %q would be shown without --system: pass it through console.adaptHintToCommandLine", at, text)
+			t.Errorf("%s: %q would be shown without --system: pass it through console.prepare", at, text)
 		}
 	})
 	if checked < 50 {

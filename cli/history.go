@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 )
 
 func newHistoryCommand(c *console) *cobra.Command {
@@ -119,7 +118,7 @@ func renderHistory(entries []api.HistoryEntry, now time.Time, p painter, width i
 			note = strings.TrimSuffix(e.Diff.Summary+imageChanges(e.Diff.Changes)+"; "+e.Why, "; ")
 		}
 		t.row(plain(number(e.Generation)), plain(e.Kind), plain(ago(now, e.At)),
-			cell{outcomeText(e.Outcome), p.byOutcome(e.Outcome)}, plain(e.By), plain(wording.Plain(note)))
+			cell{outcomeText(e.Outcome), p.byOutcome(e.Outcome)}, plain(e.By), plain(note))
 	}
 	return t.render(width)
 }

@@ -135,12 +135,12 @@ func (c *console) renderImages(rows []api.ServiceImage) string {
 		text += "\n"
 	}
 	if moved {
-		text += c.adaptHintToCommandLine("To deploy the image that a tag now points to: isonomia up --pull always SERVICE\n")
+		text += c.prepare("To deploy the image that a tag now points to: isonomia up --pull always SERVICE\n")
 	}
 	if newer {
 		text += "To switch to a newer tag or digest, write it into the Compose file and deploy again.\n"
 	}
-	return text + c.adaptHintToCommandLine(renderWarnings(failures, p, width))
+	return text + c.prepare(renderWarnings(failures, p, width))
 }
 
 func describeUpdate(row api.ServiceImage, p painter) cell {

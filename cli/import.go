@@ -113,7 +113,7 @@ func newImportDysnomiaCommand(c *console) *cobra.Command {
 		Short: "Import Dysnomia snapshots as snapshots of deployed services",
 		Long: "Read a state directory of Dysnomia, and import the newest snapshot of each component as a snapshot of the deployed service\n" +
 			"with the same name. The import does not change the running services. To load the imported data, run isonomia restore.\n\n" +
-			"To import a component with a different name, write SERVICE=CONTAINER/COMPONENT. To import an older snapshot, add @GENERATION\n" +
+			"To import a component with a different name, write SERVICE=CONTAINER/COMPONENT. To import an older snapshot, add @NUMBER\n" +
 			"to either form.",
 		Example: "  isonomia import dysnomia /var/state/dysnomia\n  isonomia import dysnomia ./dysnomia db=mysql-production/shopDB@3",
 		Args:    between(1, -1),
@@ -139,7 +139,7 @@ func newImportDysnomiaCommand(c *console) *cobra.Command {
 				}
 				delete(all, from.Component)
 				if out.Imported = append(out.Imported, importedSnapshot{from, taken}); !c.json {
-					c.sayf("%s, generation %d, is now %s@%d.", oneLine(from.Component), from.Generation, service, taken.Generation)
+					c.sayf("%s, snapshot %d, is now %s@%d.", oneLine(from.Component), from.Generation, service, taken.Generation)
 					if taken.Container == types.Subversion {
 						c.sayf("  The imported repository has no history, because Dysnomia saves only the newest revision.")
 					}
@@ -175,8 +175,8 @@ func chooseDysnomiaSnapshots(all map[string][]disnix.Snapshot, status api.Status
 	for _, service := range state.SortedKeys(chosen) {
 		s := chosen[service]
 		if archives[service], err = s.For(typeOf[service]); err != nil {
-			return nil, nil, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s, generation %d: %v", s.Component, s.Generation, err),
-				Hint: fmt.Sprintf("Nothing was imported. Take a new snapshot, or choose another with %s@GENERATION.", service)}
+			return nil, nil, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s, snapshot %d: %v", s.Component, s.Generation, err),
+				Hint: fmt.Sprintf("Nothing was imported. Take a new snapshot, or choose another with %s@NUMBER.", service)}
 		}
 	}
 	return chosen, archives, nil

@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
+	"github.com/isonomia-mesh/isonomia/node/api/message"
 )
 
 func newIngressCommand(c *console) *cobra.Command {
@@ -108,7 +108,7 @@ func renderIngress(in api.Ingress, p painter, width int) string {
 		warnings = append(warnings, host+" stays on plain HTTP until it has a certificate")
 	}
 	if in.Maintenance {
-		warnings = append(warnings, hint.ForSystem(in.System, "visitors see the maintenance page; to switch it off: isonomia ingress maintenance off"))
+		warnings = append(warnings, message.Reader{System: in.System}.Prepare("visitors see the maintenance page; to switch it off: isonomia ingress maintenance off"))
 	}
 	paths.head(p, "PATH", "GOES TO", "ON", "RULES")
 	for _, path := range in.Paths {
@@ -204,7 +204,7 @@ func renderURLs(s api.Status, p painter) string {
 		b.WriteString("\n")
 	}
 	if len(s.URLs) > most {
-		fmt.Fprintf(&b, "and at %d more: %s\n", len(s.URLs)-most, hint.ForSystem(s.System, "isonomia ingress"))
+		fmt.Fprintf(&b, "and at %d more: %s\n", len(s.URLs)-most, message.Reader{System: s.System}.Prepare("isonomia ingress"))
 	}
 	return b.String()
 }

@@ -117,7 +117,7 @@ func (c *console) initProject(dir string, f initFlags) (r initResult, err error)
 		r.Notes = append([]string{assumed}, r.Notes...)
 	}
 	if len(r.Packages) > 0 {
-		r.Notes = append(r.Notes, "If the nodes lack the programs that the project needs: "+c.adaptHintToCommandLine(ospackage.Command(r.Packages, "NODE...")))
+		r.Notes = append(r.Notes, "If the nodes lack the programs that the project needs: "+c.prepare(ospackage.Command(r.Packages, "NODE...")))
 	}
 	r.Next = c.stepsAfterInit(dir)
 	if pkg := r.PackageDir(); pkg != "" { // write the ignore file first, so that a failure cannot leave a model that would upload keys
@@ -143,7 +143,7 @@ func (c *console) initCompose(dir, file string, asked scaffold.Options) (initRes
 			"%s describes this project, so no model is written, and these flags cannot be applied", file)
 	}
 	g := scaffold.Guess{Kind: scaffold.Compose, Found: "a Compose file (" + filepath.Base(file) + ")", Packages: []string{ospackage.Runtime}}
-	g.Notes = []string{instead, "If the nodes lack a container runtime: " + c.adaptHintToCommandLine(ospackage.Command(g.Packages, "NODE..."))}
+	g.Notes = []string{instead, "If the nodes lack a container runtime: " + c.prepare(ospackage.Command(g.Packages, "NODE..."))}
 	return initResult{Guess: g, Written: []string{}, Next: c.stepsAfterInit(dir)}, nil
 }
 
@@ -175,8 +175,8 @@ func (c *console) stepsAfterInit(dir string) []string {
 		dir = "./" + dir
 	}
 	word := shellword.Quote(filepath.ToSlash(dir))
-	return []string{c.adaptHintToCommandLine("isonomia dev ") + word + "     # try it on this machine, if it runs Linux",
-		c.adaptHintToCommandLine("isonomia deploy ") + word + "  # or run it in your cluster"}
+	return []string{c.prepare("isonomia dev ") + word + "     # try it on this machine, if it runs Linux",
+		c.prepare("isonomia deploy ") + word + "  # or run it in your cluster"}
 }
 
 func (r *initResult) summaryText() string {

@@ -56,14 +56,14 @@ func (op *operation) showDeployPlan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if op.compose.allToComposePositions(plan.Warnings); op.json {
+	if op.json {
 		return op.printJSON(struct {
 			api.Plan
 			client.EditedFiles
 		}{plan, op.prepared.Edits})
 	}
 	op.printContext()
-	_, err = op.out.Write([]byte(op.addContextToHintCommands(renderPlan(plan, op.paint(), op.wrapWidth()))))
+	_, err = op.out.Write([]byte(op.withContextFlag(renderPlan(plan, op.paint(), op.wrapWidth()))))
 	if status, failed := op.client.Status(ctx, op.req.System, false); failed == nil && !plan.ChangesServices() {
 		op.warn(strings.Join(phrase.NotRunning(status, op.now()), "; "))
 	}

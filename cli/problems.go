@@ -74,7 +74,7 @@ func (c *console) showOverview(ctx context.Context, client *api.Client, stale bo
 	case err != nil:
 		return err
 	}
-	return c.printJSONOrText(all, c.addContextToHintCommands(renderOverview(all, c.now(), c.paint(), c.wrapWidth())))
+	return c.printJSONOrText(all, c.withContextFlag(renderOverview(all, c.now(), c.paint(), c.wrapWidth())))
 }
 
 func renderOverview(all api.Overview, now time.Time, p painter, width int) string {

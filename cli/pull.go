@@ -60,11 +60,11 @@ func (op *operation) pull(ctx context.Context, o client.PullOptions, quiet bool)
 		return progress, end
 	}
 	workflow := op.workflow()
-	workflow.Progress.Warning = func(text string) { op.warn(op.compose.toComposePositions(text)) }
+	workflow.Progress.Warning = op.warn
 	results, err := workflow.PullImages(ctx, op.projectDir(), project, o)
 	switch {
 	case err != nil:
-		return op.renderModelError(err)
+		return err
 	case op.json:
 		return printList(op.console, results)
 	case !quiet:
@@ -96,7 +96,7 @@ func (c *console) renderPulledImages(results []client.PulledImage) string {
 		t.row(plain(pulled.Service), plain(image.ParseName(pulled.Name).String()), result)
 	}
 	if slices.ContainsFunc(results, func(pulled client.PulledImage) bool { return pulled.Changed }) {
-		return t.render(width) + c.adaptHintToCommandLine("\nNothing has restarted. To deploy these images: isonomia up\n")
+		return t.render(width) + c.prepare("\nNothing has restarted. To deploy these images: isonomia up\n")
 	}
 	return t.render(width)
 }

@@ -132,7 +132,7 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 			if added.ReadOnly {
 				return printRemoteChange(c, added, "is added, read-only. See isonomia backup list.")
 			}
-			return printRemoteChange(c, added, c.adaptHintToCommandLine("works, and is added. Keep the remote's URL and login in a safe place, together with the recovery key.\nTo back up now: isonomia backup run"))
+			return printRemoteChange(c, added, c.prepare("works, and is added. Keep the remote's URL and login in a safe place, together with the recovery key.\nTo back up now: isonomia backup run"))
 		}),
 	}
 	f.register(cmd)

@@ -19,11 +19,11 @@ import (
 func newSnapshotResolveCommand(c *console) *cobra.Command {
 	var system, part string
 	cmd := &cobra.Command{
-		Use:   "resolve SERVICE[@GENERATION] [DIRECTORY]",
+		Use:   "resolve SERVICE[@NUMBER] [DIRECTORY]",
 		Short: "Unpack a snapshot into a new directory, and print its path",
 		Long: "Unpack a snapshot into a new directory on this machine, so that you can examine its files with other tools. The command uses\n" +
-			"the newest snapshot, unless GENERATION gives the number of another snapshot. The new directory is DIRECTORY, or by default\n" +
-			"SERVICE-GENERATION in the current directory. The running service does not change.\n\n" +
+			"the newest snapshot, unless NUMBER names another snapshot. The new directory is DIRECTORY, or by default\n" +
+			"SERVICE-NUMBER in the current directory. The running service does not change.\n\n" +
 			"Files get the permissions, ACLs and times that they have in the snapshot, and also the owners if you are root. The setuid\n" +
 			"and setgid bits of files are not restored. The command fails if this machine's file system cannot store a file as it is.",
 		Example:           "  isonomia snapshots resolve uploads@12\n  grep -r smith \"$(isonomia snapshots resolve uploads /tmp/uploads)\"",

@@ -51,7 +51,7 @@ func (c *console) confirmRestore(ctx context.Context, client *api.Client, groups
 
 // restoreQuestion asks whether to replace the data of services. source says where the new data comes from, unless that is their own snapshots.
 func (c *console) restoreQuestion(services []string, takeOver bool, source string) string {
-	names := c.labels.In(oneLine(strings.Join(services, ", ")))
+	names := oneLine(strings.Join(services, ", "))
 	if takeOver {
 		return fmt.Sprintf("Continue %s from a snapshot on another node? %s", names, leftOnOldNodeNote)
 	}

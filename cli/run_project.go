@@ -68,7 +68,7 @@ func (op *operation) runInProject(cmd *cobra.Command, req api.OneOffRequest, con
 	ctx, workflow := cmd.Context(), op.workflow()
 	oneOff, err := workflow.PrepareOneOff(ctx, op.projectDir(), op.deployOptions(ctx, op.projectDir()), container)
 	if err != nil {
-		return op.renderModelError(err)
+		return err
 	}
 	if ch := oneOff.Surroundings; ch != nil && op.dryRun {
 		if plan, err := workflow.Plan(ctx, ch); err != nil || !plan.Empty {
@@ -77,12 +77,12 @@ func (op *operation) runInProject(cmd *cobra.Command, req api.OneOffRequest, con
 		}
 	} else if ch != nil {
 		if err := op.deploySurroundings(ctx, ch); err != nil {
-			return op.renderModelError(err)
+			return err
 		}
 	}
 	begun, err := workflow.BeginOneOff(ctx, oneOff, req.ExecRequest)
 	if err != nil {
-		return op.renderModelError(err)
+		return err
 	}
 	req.Service, req.ID = compose.ServiceName(container.Service), begun.ID
 	return op.runOneOff(cmd, req, api.OneOffPlan{Node: begun.Node})

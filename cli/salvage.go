@@ -14,7 +14,7 @@ import (
 func newSnapshotSalvageCommand(c *console) *cobra.Command {
 	var req api.SalvageRequest
 	cmd := &cobra.Command{
-		Use:   "salvage SERVICE[@GENERATION] [PATH...]",
+		Use:   "salvage SERVICE[@NUMBER] [PATH...]",
 		Short: "List or recover files that were left behind by a failover",
 		Long: "Recover writes that were lost in a take-over. In a take-over, a service's node fails, and the service continues on another\n" +
 			"node from a snapshot. When the failed node is online again, it saves its old copy of the data. This command lists the files\n" +

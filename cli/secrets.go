@@ -95,7 +95,7 @@ func (c *console) describeSecretSet(s api.SecretSet) string {
 	case len(s.Services) == 0:
 		return fmt.Sprintf("%s is set. A model refers to it as secret.%s.\n", s.Name, s.Name)
 	}
-	return c.adaptHintToCommandLine(fmt.Sprintf("%s is changed. These services restart: %s. See isonomia status.\n", s.Name, strings.Join(s.Services, ", ")))
+	return c.prepare(fmt.Sprintf("%s is changed. These services restart: %s. See isonomia status.\n", s.Name, strings.Join(s.Services, ", ")))
 }
 
 func newSecretListCommand(c *console) *cobra.Command {

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
 func newSnapshotsCommand(c *console) *cobra.Command {
@@ -54,8 +54,7 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 				c.sayf("There are no snapshots. Take one: isonomia snapshot SERVICE")
 				return nil
 			}
-			// The table keeps the cluster's names of volumes, because scripts take them from its first column for NAME@NUMBER.
-			_, err = c.out.Write([]byte(renderSnapshots(list, c.now(), c.paint(), c.wrapWidth())))
+			_, err = c.out.Write([]byte(renderSnapshots(list, c.labels, c.now(), c.paint(), c.wrapWidth()) + c.prepare(walCoverageNotes(list, c.now().Location())+testRestoreNotes(list))))
 			return err
 		}),
 	}
@@ -67,10 +66,10 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) string {
+func renderSnapshots(list []api.Snapshot, labels label.Set, now time.Time, p painter, width int) string {
 	var t table
 	t.head(p, "SERVICE", "NUMBER", "AGO", "SIZE", "STORED", "FILES", "COPIES", "ID", "VERIFIED", "WHY")
-	last, several := map[string]string{}, map[string]bool{} // containers, by service: each counts its generations
+	last, several := map[string]string{}, map[string]bool{} // containers, by service: each numbers its snapshots
 	for _, s := range list {
 		several[s.Service] = several[s.Service] || last[s.Service] != "" && last[s.Service] != s.Container
 		last[s.Service] = s.Container
@@ -78,18 +77,24 @@ func renderSnapshots(list []api.Snapshot, now time.Time, p painter, width int) s
 	for _, s := range list {
 		if several[s.Service] {
 			s.Service += "/" + s.Container
+		} else {
+			s.Service = labels.Name(s.Service) // what a user writes before @NUMBER
 		}
 		t.row(plain(s.Service), plain(number(s.Generation)), plain(ago(now, s.At)), plain(byteSize(s.Size)), plain(byteSize(s.Stored)),
-			plain(strconv.FormatInt(s.Files, 10)), plain(holdersOf(s)), cell{s.ID[:min(len(s.ID), 12)], p.dim}, snapshotVerificationCell(s, p), plain(strayMark(s)+wording.Plain(s.Why)+incompleteMark(s)))
+			plain(strconv.FormatInt(s.Files, 10)), plain(holdersOf(s)), cell{s.ID[:min(len(s.ID), 12)], p.dim}, snapshotVerificationCell(s, p), plain(strayMark(s)+cmp.Or(s.ShownWhy, s.Why)+incompleteMark(s, labels)))
 	}
-	return t.render(width) + walCoverageNotes(list, now.Location()) + testRestoreNotes(list)
+	return t.render(width)
 }
 
-func incompleteMark(s api.Snapshot) string {
+func incompleteMark(s api.Snapshot, labels label.Set) string {
 	if len(s.CutLacks) == 0 {
 		return ""
 	}
-	return "; incomplete: no snapshot of " + strings.Join(s.CutLacks, ", ") + " from that moment"
+	var lacks []string
+	for _, service := range s.CutLacks {
+		lacks = append(lacks, labels.Of(service))
+	}
+	return "; incomplete: no snapshot of " + strings.Join(lacks, ", ") + " from that moment"
 }
 
 func strayMark(s api.Snapshot) string {
@@ -135,7 +140,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 					s.With = nil
 					taken = append(taken, s)
 					if !c.json {
-						c.sayf("%s", c.labels.In(snapshotText(s)))
+						c.sayf("%s", snapshotText(s))
 					}
 				}
 			})
@@ -193,10 +198,10 @@ func newRestoreCommand(c *console) *cobra.Command {
 	var yes, takeOver, force, dryRun, empty, together bool
 	var from restoreSourceFlags
 	cmd := &cobra.Command{
-		Use:   "restore [SERVICE[@GENERATION]]",
+		Use:   "restore [SERVICE[@NUMBER]]",
 		Short: "Restore volumes and databases from a snapshot or backup",
-		Long: "Replace the data of a volume or service with a snapshot. The command uses the newest snapshot, unless GENERATION gives the\n" +
-			"number of another snapshot.\n\n" +
+		Long: "Replace the data of a volume or service with a snapshot. The command uses the newest snapshot, unless NUMBER names\n" +
+			"another snapshot.\n\n" +
 			"Without SERVICE, every volume and database that has a snapshot is restored. Those that belong to one application are\n" +
 			"restored together, to the newest moment at which all of them were saved. With --together, the other volumes and databases of\n" +
 			"SERVICE's application are restored to the moment of SERVICE's snapshot. After --together, you can also list each of them\n" +
@@ -209,8 +214,8 @@ func newRestoreCommand(c *console) *cobra.Command {
 			"snapshot stays on the old node. If the service has a lease (a time-limited permission to run), the command first waits until\n" +
 			"the lease expires. A service without a lease may still be running on the old node, so switch that machine off if you can.\n" +
 			"For a PostgreSQL server or one of its databases, a replica that is in sync is promoted instead, unless you give a\n" +
-			"GENERATION. Without SERVICE, all services whose data is on failed nodes continue, from snapshots of the same moment.\n\n" +
-			"With --from-system or --from-backup, the snapshot is first copied from another deployed project or from a backup. GENERATION\n" +
+			"NUMBER. Without SERVICE, all services whose data is on failed nodes continue, from snapshots of the same moment.\n\n" +
+			"With --from-system or --from-backup, the snapshot is first copied from another deployed project or from a backup. NUMBER\n" +
 			"is then the snapshot's number in that source, and the source does not change. A database in a container image, as in a\n" +
 			"Compose file, gets the users and passwords of the source along with the data, and the command warns you of that. A service\n" +
 			"with one of Isonomia's built-in database types keeps its own owners, roles and passwords.\n\n" +
@@ -280,7 +285,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 				}
 			}
 			if takeOver && !force && !c.json {
-				c.sayf("If %s has a lease (a time-limited permission to run on its old node), this waits until it expires.", c.labels.In(strings.Join(restoredServices(wanted), " or ")))
+				c.sayf("If %s has a lease (a time-limited permission to run on its old node), this waits until it expires.", strings.Join(restoredServices(wanted), " or "))
 			}
 			groups, err := restoreAll(cmd.Context(), client, wanted, func(one api.Restored) {
 				if !c.json {
@@ -376,7 +381,6 @@ func restoredServices(reqs []api.RestoreRequest) (names []string) {
 }
 
 func sayRestored(c *console, done api.Restored) {
-	done.Service = c.labels.Of(done.Service)
 	if done.Node == "" {
 		if p := done.Promotion; p != nil {
 			c.sayf("The replica of %s on %s becomes its primary: %s. See isonomia status.", oneLine(done.Service), oneLine(p.Node), p.Loss())
@@ -396,7 +400,7 @@ func sayRestored(c *console, done api.Restored) {
 		c.sayf("Files in %s: %d deleted, %d replaced, %d brought back.", oneLine(p.Path), p.Deleted, p.Replaced, p.Added)
 	}
 	if done.Warning != "" {
-		c.sayf("warning: %s", oneLine(c.labels.In(done.Warning)))
+		c.sayf("warning: %s", oneLine(done.Warning))
 	}
 	if done.Omitted != "" {
 		c.sayf("All tables are restored, but the following could not be rebuilt from them: %s. Fix the cause, and rebuild what is missing.", oneLine(done.Omitted))
@@ -406,7 +410,7 @@ func sayRestored(c *console, done api.Restored) {
 	}
 }
 
-// parseGeneration splits SERVICE@GENERATION. The generation is 0 if there is none.
+// parseGeneration splits SERVICE@NUMBER. The number is 0 if there is none.
 func parseGeneration(arg string) (service string, generation uint64, err error) {
 	service, text, given := strings.Cut(arg, "@")
 	if given {

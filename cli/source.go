@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"runtime/debug"
@@ -54,7 +53,7 @@ func valueFlags(cmd *cobra.Command, given *[]config.Argument) {
 func (op *operation) readModel(ctx context.Context, dir string) (err error) {
 	debug.SetGCPercent(400) // a command ends before its memory matters
 	if op.prepared, err = op.workflow().Prepare(ctx, dir, op.deployOptions(ctx, dir)); err != nil {
-		return op.renderModelError(err)
+		return err
 	}
 	op.prepared.Request.AbandonVolumes, op.prepared.Request.StopTimeout = op.req.AbandonVolumes, op.req.StopTimeout
 	op.req = op.prepared.Request
@@ -106,7 +105,7 @@ func (c *console) loadModel(ctx context.Context, dir string, opts client.LoadOpt
 	} else {
 		m, err = client.Load(ctx, dir, opts)
 	}
-	return m, c.renderModelError(err)
+	return m, err
 }
 
 func (c *console) showDiagnostics(m *client.Model) {
@@ -132,17 +131,4 @@ func (c *console) implyCompose(dir string) string {
 		fmt.Fprintf(c.err, "There is only a Dockerfile, so the following text is used as compose.yaml. Save the text under that name to add HTTPS, volumes or variables.\n\n%s\n", text)
 	}
 	return text
-}
-
-// renderModelError formats the diagnostics of a *client.ModelError for this terminal. It returns other errors as they are.
-func (c *console) renderModelError(err error) error {
-	invalid, ok := errors.AsType[*client.ModelError](err)
-	if !ok {
-		return err
-	}
-	e := explain(invalid)
-	for i, d := range invalid.Diagnostics {
-		e.Diagnostics[i] = config.Diagnostics{d}.Text(invalid.Source, c.width, c.colorErr && !c.json)
-	}
-	return e
 }

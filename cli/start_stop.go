@@ -141,7 +141,7 @@ func (op *operation) startInCheckout(ctx context.Context, chosen containerChoice
 	}
 	for _, name := range named {
 		if !slices.Contains(chosen.services, name) {
-			op.note(op.adaptHintToCommandLine(fmt.Sprintf("%s has no container to start. To create it: isonomia up %[1]s", name)))
+			op.note(fmt.Sprintf("%s has no container to start. To create it: isonomia up %[1]s", name))
 		}
 	}
 	start := chosen.files.PlanStart(named, serviceNames(chosen.status))

@@ -48,7 +48,7 @@ func newStatusCommand(c *console) *cobra.Command {
 			if status.Instances == nil {
 				status.Instances = []api.Instance{}
 			}
-			return c.printJSONOrText(status, c.addContextToHintCommands(renderStatus(status, c.now(), c.paint(), c.wrapWidth())))
+			return c.printJSONOrText(status, c.withContextFlag(renderStatus(status, c.now(), c.paint(), c.wrapWidth())))
 		}),
 	}
 	systemFlag(cmd, &system)

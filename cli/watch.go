@@ -69,7 +69,7 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 		}
 		w.probePublishedPorts(ctx, last.Status)
 		if line := unsyncedMirrorWarning(last.Status); line != "" {
-			w.sayf("%s %s", line, w.adaptHintToCommandLine("To see its progress: isonomia status"))
+			w.sayf("%s %s", line, "To see its progress: isonomia status")
 		}
 		for _, line := range w.newStartupWarnings(last.Status, true) {
 			w.sayf("%s", line)
@@ -95,6 +95,7 @@ func (w *watcher) showUnsaved(ctx context.Context, show progress.Display, since 
 
 // show prints the changes in an event and updates the progress bar.
 func (w *watcher) show(ev api.WatchEvent, show progress.Display, bar progress.Meter) {
+	w.learnLabels(ev.Status)
 	for _, line := range w.track.observe(ev.Status, w.paint()) {
 		show.Line(line)
 	}
@@ -104,8 +105,8 @@ func (w *watcher) show(ev api.WatchEvent, show progress.Display, bar progress.Me
 	if !w.retreat && (ev.Outcome == api.OutcomeRolledBack || ev.Outcome == api.OutcomeAborted) {
 		w.retreat = true
 		why := oneLine(ev.Why)
-		if outcome := outcomeText(ev.Outcome); !strings.HasPrefix(why, outcome+" by ") {
-			why = outcome + ": " + why
+		if ev.Outcome != api.OutcomeAborted { // the reason of an abort names its outcome
+			why = outcomeText(ev.Outcome) + ": " + why
 		}
 		show.Line(w.paint().red(why) + "; going back to what ran before.")
 	}
@@ -149,7 +150,7 @@ func (t *tracker) observe(s api.Status, p painter) []string {
 		before, known := t.rows[key]
 		changed := before.Phase != in.Phase || before.Attempts != in.Attempts
 		quiet := t.brief && underWay(in) || in.Phase == api.PhasePlanned || in.Phase == api.PhasePrepared || first && (in.Phase == api.PhaseActive || in.Phase == api.PhaseSleeping || in.Phase == api.PhaseDone || in.Phase == api.PhaseStopped)
-		beginsToWait := in.Phase == api.PhasePlanned && in.Reason != before.Reason && strings.HasPrefix(in.Reason, waitsForSnapshotPrefix)
+		beginsToWait := in.Phase == api.PhasePlanned && in.Reason != before.Reason && in.WaitsForSnapshot
 		if (!known || changed) && !quiet || beginsToWait {
 			lines = append(lines, phaseLine(in, p))
 		}

@@ -2,17 +2,11 @@ package cli
 
 import (
 	"fmt"
-	"slices"
+	"maps"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
-
-// skippedSnapshotText is the text by which the CLI recognizes a warning of plan.DescribeSkippedSnapshot. The volume's name precedes it.
-const skippedSnapshotText = " gets no snapshot before this update"
-
-// waitsForSnapshotPrefix begins the status reason of an instance whose pre-update snapshot is taking a long time.
-const waitsForSnapshotPrefix = "it waits for a snapshot of "
 
 func isStillStarting(in api.Instance) bool {
 	return in.Phase == api.PhaseStarting || in.StartIncomplete
@@ -23,7 +17,7 @@ func isStillStarting(in api.Instance) bool {
 func (w *watcher) newStartupWarnings(s api.Status, settled bool) (lines []string) {
 	told := map[string]bool{}
 	for _, in := range s.Instances {
-		in.StartWarning = dropAnnouncedWarnings(in.StartWarning, w.planWarnings)
+		in = withoutAnnouncedSkips(in, w.announcedSkips)
 		key := in.Service + " " + in.StartWarning
 		if in.StartWarning == "" || in.Obsolete || told[in.Service] || !settled && !isStillStarting(in) {
 			continue
@@ -31,19 +25,23 @@ func (w *watcher) newStartupWarnings(s api.Status, settled bool) (lines []string
 		if told[in.Service] = true; !w.warned[key] {
 			w.warned[key] = true
 			see := "logs " + oneLine(in.Service)
-			if strings.Contains(in.StartWarning, skippedSnapshotText) {
+			if len(in.SkippedSnapshots) > 0 {
 				see = "snapshots"
 			}
-			lines = append(lines, w.adaptHintToCommandLine(fmt.Sprintf("%s %s on %s: %s. See isonomia %s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning), see)))
+			lines = append(lines, w.prepare(fmt.Sprintf("%s %s on %s: %s. See isonomia %s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning), see)))
 		}
 	}
 	return lines
 }
 
-// dropAnnouncedWarnings removes the skipped-snapshot warnings that the plan already showed. It compares prefixes, since their figures may differ.
-func dropAnnouncedWarnings(warnings string, planned []string) string {
-	return strings.Join(slices.DeleteFunc(strings.Split(warnings, "; "), func(warning string) bool {
-		store, _, isSkip := strings.Cut(warning, skippedSnapshotText)
-		return isSkip && slices.ContainsFunc(planned, func(told string) bool { return strings.HasPrefix(told, store+skippedSnapshotText) })
-	}), "; ")
+// withoutAnnouncedSkips removes an instance's warnings about the skipped snapshots that the plan has already shown.
+func withoutAnnouncedSkips(in api.Instance, announced []string) api.Instance {
+	in.SkippedSnapshots = maps.Clone(in.SkippedSnapshots)
+	for _, service := range announced {
+		if warning := in.SkippedSnapshots[service]; warning != "" {
+			in.StartWarning = strings.Trim(strings.Replace("; "+in.StartWarning, "; "+warning, "", 1), "; ")
+			delete(in.SkippedSnapshots, service)
+		}
+	}
+	return in
 }

@@ -32,8 +32,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
-	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 	"github.com/isonomia-mesh/isonomia/node/build"
 	"github.com/isonomia-mesh/isonomia/node/change"
 	"github.com/isonomia-mesh/isonomia/node/chores"
@@ -504,10 +502,6 @@ func executable() (string, error) {
 // emit stores an event of this node.
 func (n *Node) emit(e api.Event) {
 	e.At, e.Node = time.Now().UTC(), n.cfg.Name
-	e.Message = wording.Plain(e.Message)
-	if e.System != api.DefaultSystem {
-		e.Message = hint.ForSystem(e.System, e.Message)
-	}
 	n.events.Add(e)
 }
 

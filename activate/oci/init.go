@@ -22,7 +22,7 @@ func findInit() (string, error) {
 			return filepath.EvalSymlinks(program)
 		}
 	}
-	return "", errors.New("init = true needs a statically linked init program: install the package tini")
+	return "", errors.New("the setting init needs a statically linked init program: install the package tini")
 }
 
 // RunsAnywhere reports whether every user may run a program, and it needs no library.

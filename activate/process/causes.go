@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 )
 
 // The output of a program mostly tells what is wrong with it. These functions find causes that the program does not
@@ -85,8 +86,8 @@ func whyEnded(in activate.Instance, st keeper.Status) string {
 	case e.Code > 0 && !in.Spec.Floating && in.Spec.User != "root":
 		for _, name := range sortedPorts(in.Spec) {
 			if n := in.Spec.Ports[name]; n < firstFreePort() {
-				return fmt.Sprintf("a program needs privileges to listen on port %d; make the program listen on self.port.%s instead, by passing that in its command or env: connections to port %d will then reach the program",
-					n, name, n)
+				return fmt.Sprintf("a program needs privileges to listen on port %d; %s", n, suggest.InLanguage(in.Spec.OfCompose, "choose a higher port, or run it as root",
+					fmt.Sprintf("make the program listen on self.port.%s instead, by passing that in its command or env: connections to port %d will then reach the program", name, n)))
 			}
 		}
 	}

@@ -64,7 +64,7 @@ func findUser(name string, more []string, passwd, group string) (user keeper.Use
 	}
 	found, err := accounts.GetExecUser(name, &accounts.ExecUser{Home: "/"}, strings.NewReader(passwd), strings.NewReader(group))
 	if err != nil {
-		return user, "", fmt.Errorf("%w; specify a user of the image, or a numeric user id, with run { user = ... }", err)
+		return user, "", fmt.Errorf("%w; specify a user of the image, or a numeric user id, in the setting user", err)
 	}
 	added, err := accounts.GetAdditionalGroups(more, strings.NewReader(group))
 	if err != nil {
@@ -72,7 +72,7 @@ func findUser(name string, more []string, passwd, group string) (user keeper.Use
 	}
 	user, inRange := userWithinIDLimit(oci.IDs, found, added...)
 	if !inRange {
-		return user, "", fmt.Errorf("user %.80q has an id above %d, the highest id in a container; specify another user with run { user = ... }", name, oci.IDs-1)
+		return user, "", fmt.Errorf("user %.80q has an id above %d, the highest id in a container; specify another one in the setting user", name, oci.IDs-1)
 	}
 	return user, cmp.Or(found.Home, "/"), nil
 }

@@ -50,7 +50,8 @@ func newProbe(in activate.Instance) (probe, error) {
 		return nil, nil
 	case len(h.Command) > 0:
 		check, err := probeCommand(in)
-		return func(ctx context.Context, pid int) error { return explainImageHealthError(h, check(ctx, pid)) }, explainImageHealthError(h, err)
+		explain := func(err error) error { return explainImageHealthError(h, in.Spec.OfCompose, err) }
+		return func(ctx context.Context, pid int) error { return explain(check(ctx, pid)) }, explain(err)
 	}
 	name, err := healthPort(in)
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/net/hosts"
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -130,7 +131,8 @@ func find(in activate.Instance, argv, env []string) ([]string, error) {
 // resolveIn finds a program among the files of the instance's image, and returns its path there.
 func resolveIn(in activate.Instance, argv, env []string) ([]string, error) {
 	if len(argv) == 0 || argv[0] == "" {
-		return nil, &activate.CommandError{Where: "the image", Reason: "nothing to run (write run { command = [...] }): there is no entry point and no command"}
+		return nil, &activate.CommandError{Where: "the image", Reason: "nothing to run (write " +
+			suggest.InLanguage(in.Spec.OfCompose, "command: [...]", "run { command = [...] }") + "): there is no entry point and no command"}
 	}
 	root, err := filesOf(in)
 	if err != nil {

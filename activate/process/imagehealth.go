@@ -7,14 +7,16 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 )
 
 // explainImageHealthError adds to a health check's error that the check is the image's HEALTHCHECK, which the model does not show.
-func explainImageHealthError(h *activate.Health, err error) error {
+func explainImageHealthError(h *activate.Health, isCompose bool, err error) error {
 	if err == nil || !h.OfImage {
 		return err
 	}
-	return fmt.Errorf("%w (this check is the image's HEALTHCHECK; a health block replaces it, and health { disabled = true } turns it off)", err)
+	return fmt.Errorf("%w (this check is the image's HEALTHCHECK; %s turns it off)", err,
+		suggest.InLanguage(isCompose, "healthcheck replaces it, and healthcheck: {disable: true}", "a health block replaces it, and health { disabled = true }"))
 }
 
 // checkOnceListening delays a health check until a port is open. A check written for Docker expects to run only after its interval. Run at once, it

@@ -90,7 +90,7 @@ func ShapeOf(s api.GraphService) Shape {
 // Title returns a service's name in a diagram. It drops a label's first word, such as "volume", because the type is shown below the title.
 func Title(s api.GraphService) string {
 	_, name, _ := strings.Cut(s.Label, " ")
-	return cmp.Or(name, s.Name)
+	return cmp.Or(name, s.Label, s.Name)
 }
 
 func serviceBox(s api.GraphService) Box {

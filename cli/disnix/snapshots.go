@@ -175,7 +175,7 @@ func (a Archive) Write(w io.Writer) (err error) {
 	return t.Close()
 }
 
-// Match returns the snapshots to import, by service. Each argument is SERVICE[=CONTAINER/COMPONENT][@GENERATION]. Without arguments, each service
+// Match returns the snapshots to import, by service. Each argument is SERVICE[=CONTAINER/COMPONENT][@NUMBER]. Without arguments, each service
 // gets the newest snapshot of the component with the same name, if there is one.
 func Match(all map[string][]Snapshot, services, args []string) (map[string]Snapshot, error) {
 	alike := map[string][]string{}
@@ -210,7 +210,7 @@ func Match(all map[string][]Snapshot, services, args []string) (map[string]Snaps
 		case list == nil:
 			return nil, fmt.Errorf("%q does not name exactly one of the components: %s", rest, there)
 		case i < 0:
-			return nil, fmt.Errorf("%s has no generation %q; its newest is %d", component, generation, list[len(list)-1].Generation)
+			return nil, fmt.Errorf("%s has no snapshot %q; its newest is %d", component, generation, list[len(list)-1].Generation)
 		}
 		out[service] = list[i]
 	}

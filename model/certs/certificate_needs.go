@@ -135,7 +135,7 @@ func DNSHookFor(s *state.State, system, name string, env map[string]string) (sta
 	hook, known := s.Cluster.Issuers.Settings.Hooks[name]
 	switch {
 	case name == "":
-		return hook, fmt.Errorf("a wildcard certificate needs a dns_hook or a dns block: %s", remedy)
+		return hook, fmt.Errorf("a wildcard certificate needs the setting dns_hook or dns: %s", remedy)
 	case !known:
 		return hook, fmt.Errorf("the cluster has no DNS hook %q: %s", name, remedy)
 	case len(hook.Systems) > 0 && !slices.Contains(hook.Systems, system):

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config/diagnostic"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
 )
@@ -109,6 +110,11 @@ func (r *Reporter) full() bool { return len(r.list) >= maxDiagnostics }
 
 func (r *Reporter) fail(at hcl.Range, hint, format string, args ...any) {
 	r.add(Diagnostic{Summary: fmt.Sprintf(format, args...), Hint: hint, Subject: toRange(at)})
+}
+
+// inLanguage returns the form of a hint that fits the user's files. The Compose translator itself rewrites NAME = VALUE, so that needs no second form.
+func inLanguage(at hcl.Range, compose, inHCL string) string {
+	return suggest.InLanguage(at.Filename == "compose.hcl", compose, inHCL)
 }
 
 // within adds a diagnostic if a limit was exceeded. It reports whether too is nil.

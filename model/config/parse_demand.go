@@ -83,9 +83,9 @@ func (r *reader) scheduled(d *serviceDecl, c content) {
 	case a.name == "overlap", a.name == "time_zone" && d.OnDemand == nil:
 		r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove this attribute.`, "service %q has the attribute %s, but no schedule", d.Name, a.name)
 	case !types.Runs(d.Type):
-		r.rep.fail(a.nameAt, `Remove this attribute. To schedule snapshots, write state { every = "1h" }.`, "a service of type %q has no %s", d.Type, a.name)
+		r.rep.fail(a.nameAt, "Remove this attribute. To schedule snapshots, write "+inLanguage(a.nameAt, "backups: {every: 1h}.", `state { every = "1h" }.`), "a service of type %q has no %s", d.Type, a.name)
 	case d.OnDemand != nil:
-		r.rep.fail(a.nameAt, "Remove the on_demand block, or move this attribute into that block.", "service %q has both the attribute %s and an on_demand block", d.Name, a.name)
+		r.rep.fail(a.nameAt, "Remove on_demand, or move this attribute into it.", "service %q has both the attribute %s and on_demand", d.Name, a.name)
 	case d.All || d.Instances > 1:
 		r.rep.fail(d.instancesAt, "Remove instances.", "service %q has %s and more than one instance, but each scheduled run happens on only one node", d.Name, a.name)
 	case len(d.before) > 0:
@@ -171,12 +171,12 @@ func (p *parser) checkOnDemand(d *serviceDecl) {
 	}
 	at := d.OnDemand.Range
 	if d.Type != types.Process {
-		p.rep.fail(at, "Remove the on_demand block from this service. The services that use its data can have an on_demand block.", "a service of type %q cannot have an on_demand block", d.Type)
+		p.rep.fail(at, "Remove on_demand from this service. The services that use its data can have on_demand.", "a service of type %q cannot have on_demand", d.Type)
 		return
 	}
 	if d.OnDemand.Stored {
 		if d.State == nil || !d.State.Managed {
-			p.rep.fail(at, "Add state { managed = true }, or remove on_idle.", "service %q has no managed state of which a snapshot could be made", d.Name)
+			p.rep.fail(at, inLanguage(at, "Remove on_idle.", "Add state { managed = true }, or remove on_idle."), "service %q has no managed state of which a snapshot could be made", d.Name)
 			return
 		}
 		d.State.Copies = max(d.State.Copies, 2) // the files are deleted only where another node has them

@@ -40,7 +40,7 @@ func (r *reader) extractIngressDNS(c *content, hosts []string) (dns *state.Ingre
 		case dns != nil:
 			r.rep.fail(b.at, "Put the hosts that use another DNS provider into a separate ingress.", "%s has two dns blocks", c.what)
 		case i >= 0:
-			r.rep.fail(b.at, "Put that host into a separate ingress without a dns block.", "%s is not a name in a DNS zone, so the dns block cannot manage it", hosts[i])
+			r.rep.fail(b.at, "Put that host into a separate ingress without the setting dns.", "%s is not a name in a DNS zone, so the setting dns cannot manage it", hosts[i])
 		default:
 			dns = r.readDNSBlock(b)
 		}
@@ -56,7 +56,7 @@ func (r *reader) readDNSBlock(b block) *state.IngressDNS {
 	c := r.content(b.body, shape("dns", "dns"))
 	dns := &state.IngressDNS{Records: r.boolOf(c.has("records"), true), Challenge: r.boolOf(c.has("challenge"), true)}
 	if c.has("provider") == nil {
-		r.rep.fail(b.at, `Add provider = "cloudflare", "rfc2136" or "hook".`, "the dns block names no provider")
+		r.rep.fail(b.at, `Add provider = "cloudflare", "rfc2136" or "hook".`, "the setting dns names no provider")
 		return dns
 	}
 	kind := state.DNSProviderKind(r.oneOf(c.has("provider"), dnsProviderKinds, "", "there is no DNS provider %q"))

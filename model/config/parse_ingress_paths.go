@@ -115,7 +115,7 @@ func hasRequestDestination(c content) bool {
 func (r *reader) readPathPrefix(label located) string {
 	prefix := cmp.Or(strings.TrimSuffix(label.text, "/"), label.text)
 	if !path.IsAbs(prefix) || path.Clean(prefix) != prefix || strings.ContainsAny(prefix, `*?#%\;`) || strings.ContainsFunc(prefix, isSpaceOrUnprintable) {
-		r.rep.fail(label.at, `Write path "/api", without patterns or escapes: the block matches /api and all paths below it.`, "%.100q cannot be a path", label.text)
+		r.rep.fail(label.at, `Write a path such as "/api", without patterns or escapes: it matches /api and all paths below it.`, "%.100q cannot be a path", label.text)
 	}
 	return prefix
 }
@@ -159,7 +159,7 @@ func (p *parser) readPathDestination(c content, out *state.IngressPath) {
 		out.Files, out.Upstream, out.UpstreamTLS = nil, "", nil
 	}
 	if a := c.has("fallback"); a != nil && c.has("files") == nil {
-		p.rep.fail(a.nameAt, "Add files to this block, or remove fallback.", "fallback needs files in the same block")
+		p.rep.fail(a.nameAt, "Add files here, or remove fallback.", "fallback needs files beside it")
 	}
 	switch {
 	case c.has("only_redirects") != nil:

@@ -39,12 +39,12 @@ func (p *parser) readMirrorSettings(d *serviceDecl, c content) {
 		d.mirror.refused = !d.State.Mirror
 	} else if d.mirror.strict && p.rep.count() == before {
 		p.rep.fail(c.has("strict").nameAt, "Add mirror = true. For a server with replicas, write strict beside replicas.",
-			"the state block of service %q has strict, which makes writes wait for a mirror, but has no mirror", d.Name)
+			"service %q has strict, which makes writes wait for a mirror, but has no mirror", d.Name)
 	}
 	if a := c.has("mirror_free"); a != nil {
 		d.mirror.free = p.readMirrorFreeSpace(a)
 		if c.has("mirror") == nil && p.rep.count() == before {
-			p.rep.fail(a.nameAt, "Add mirror = true.", "the state block of service %q has mirror_free, but no mirror", d.Name)
+			p.rep.fail(a.nameAt, "Add mirror = true.", "service %q has mirror_free, but no mirror", d.Name)
 		}
 	}
 }

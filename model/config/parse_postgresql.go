@@ -161,7 +161,7 @@ func checkFailoverHasCopy(rep *Reporter, d *serviceDecl) {
 	}
 	hint := `Write copies = 2, so that another node stores the snapshots. Also write an interval such as every = "1h", so that the newest snapshot is recent.`
 	if d.Replicates() {
-		hint = "Add replicas = 1 to the service, or copies = 2 to its state block."
+		hint = "Add replicas = 1 to the service, or store its snapshots on two nodes with copies = 2."
 	}
 	rep.fail(d.takeOverAt, hint, "take_over needs copies on other nodes, from which the service could continue")
 }

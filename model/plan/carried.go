@@ -63,7 +63,7 @@ func (c *composer) checkServersAndMirrors() {
 		server := *c.in.Model.Service(s.Container).State
 		switch own := *s.State; {
 		case own.TakeOver != 0:
-			c.warn("the setting take_over of %s has no effect, because its data is stored in the database server %s: set take_over in the state block of that server", s.Name, s.Container)
+			c.warn("the setting take_over of %s has no effect, because its data is stored in the database server %s: set take_over for that server", s.Name, s.Container)
 		case own.Every > 0 && own.Copies > 1 && server.Replicas == 0 && server.TakeOver == 0 && server.Every == 0:
 			c.warn("%s will not fail over to its snapshots on other nodes, because its data is stored in the database server %s: set replicas or take_over for that server", s.Name, s.Container)
 		}

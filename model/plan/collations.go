@@ -18,7 +18,8 @@ func (c *composer) collationMismatch(s *config.Service, source, id string, own, 
 		return ""
 	}
 	why := func(has, needed, indexes string) string {
-		return fmt.Sprintf("the node sorts text with %s instead of %s, which would corrupt %s: to use the node anyway and have the indexes rebuilt, set %s = %q", has, needed, indexes, name, types.AnyCollation)
+		return fmt.Sprintf("the node sorts text with %s instead of %s, which would corrupt %s: %s", has, needed, indexes,
+			c.inLanguage("use the same image on both nodes", fmt.Sprintf("to use the node anyway and have the indexes rebuilt, set %s = %q", name, types.AnyCollation)))
 	}
 	switch use := collationsInUse(c.in.State, c.in.custodyKeyOf(s), source); {
 	case use.LibC != "" && areKnownAndDifferent(own.Collation, theirs.Collation):

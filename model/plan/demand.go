@@ -23,6 +23,6 @@ func (c *composer) checkOnDemand(s *config.Service, r state.InstanceSpec) {
 	case s.OnDemand == nil || c.in.Adapt:
 	case len(r.Spec.Ports) > 0 && !r.Spec.Floating:
 		c.fail(s.OnDemand.Range, fmt.Sprintf("service %q binds its port itself, so Isonomia cannot hold incoming connections while the service sleeps", s.Name),
-			`Pass the port to the program as self.port.NAME in command or env, or pass a socket with listen = "fds" in the port block.`)
+			c.inLanguage("Remove network_mode: host, or on_demand.", `Pass the port to the program as self.port.NAME in command or env, or pass a socket with listen = "fds" in the port block.`))
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/query"
@@ -118,14 +119,15 @@ func ingressConflicts(s *state.State, system string, model *config.Model, m diff
 	if !found {
 		return nil
 	}
-	at, hint := config.NoRange, "Give the service another port and publish it through an ingress, or use the ingress's attribute nodes to run the ingress on other nodes than the service."
+	at, hint := config.NoRange, "Give the service another port and publish it through an ingress, or use the ingress's setting nodes to run the ingress on other nodes than the service."
 	if i := slices.IndexFunc(model.Ingresses, func(in config.Ingress) bool { return in.Name() == c.Ingress }); i >= 0 {
 		at = model.Ingresses[i].Range
 	} else if service := model.Service(c.Port.Service); service != nil {
 		at = service.Range
 	}
 	if c.Host != "" {
-		hint = fmt.Sprintf("First deploy %s without this host name. If several systems share one model, use hosts = [var.host] and an ingress label without a dot.", c.Owner)
+		hint = fmt.Sprintf("First deploy %s without this host name. If several systems share one %s", c.Owner, suggest.InLanguage(m.OfCompose,
+			"Compose file, take the host from a variable.", "model, use hosts = [var.host] and an ingress label without a dot."))
 	}
 	return config.Diagnostics{config.Problem(at, c.Describe(s), hint)}
 }

@@ -51,9 +51,9 @@ func (u localUse) String() string {
 }
 
 // wayOut ends a hint with how the two services could be on different nodes.
-func (u localUse) wayOut() string {
+func (c *composer) wayOut(u localUse) string {
 	if u.closed {
-		return `set expose = "public" on the port. A closed port is one that accepts connections only from inside the cluster.`
+		return c.inLanguage("publish the port under ports.", `set expose = "public" on the port.`) + " A closed port is one that accepts connections only from inside the cluster."
 	}
 	if u.network {
 		return "give each service a network of its own."
@@ -62,7 +62,8 @@ func (u localUse) wayOut() string {
 		return "remove the setting mirror, because all mirrored data of a system must be on the same node."
 	}
 	if u.target.Type == types.Volume {
-		return "remove the volume, which exists on only one node. Several instances can share the volume on that node if you set per_node and exclusive = false."
+		return "remove the volume, which exists on only one node. Several instances can share the volume on that node if you set " +
+			c.inLanguage("deploy.replicas, and no placement that spreads them.", "per_node and exclusive = false.")
 	}
 	return "do not use an output that is valid on only one node, such as the path of a socket or file."
 }
@@ -215,7 +216,7 @@ func (c *composer) apart(g *group) {
 		c.warn("%s; %s and %s wait until one node can run both", summary, u.service.Name, u.target.Name)
 		return
 	}
-	d := config.Problem(u.at, summary, "Pin both services to the same node, or "+u.wayOut())
+	d := config.Problem(u.at, summary, "Pin both services to the same node, or "+c.wayOut(u))
 	d.Detail = fmt.Sprintf("%s is available only on the node of %s. %s may run on: %s. %s may run on: %s.", u, u.target.Name,
 		u.service.Name, c.in.nodeNames(c.fitting(u.service)), u.target.Name, c.in.nodeNames(c.fitting(u.target)))
 	if len(g.members) > 2 {
@@ -264,7 +265,7 @@ func (c *composer) checkUse(u localUse) {
 			continue
 		case !slices.Contains(c.where[u.target.Name], id):
 			d := config.Problem(u.at, fmt.Sprintf("service %q would run on %s, where %q does not run, but %s needs %s on the same node to use %s", u.service.Name, n.Name, u.target.Name, u.service.Name, u.target.Name, u),
-				"Give both services the same number of instances, or "+u.wayOut())
+				"Give both services the same number of instances, or "+c.wayOut(u))
 			d.Detail = fmt.Sprintf("%s is available only on the node of %s.", u, u.target.Name)
 			d.Related = []config.Range{c.in.placedBy(u.service), c.in.placedBy(u.target)}
 			c.diags = append(c.diags, d)

@@ -36,7 +36,7 @@ func (c *composer) chooseServerMajorVersions() {
 			c.warn("%s stays at PostgreSQL %d, the version of its data; isonomia rollback --with-state restores the data of version %d", s.Name, v.data, s.Version)
 		default:
 			c.fail(s.Range, fmt.Sprintf("the data of service %q was written by PostgreSQL %d, which version %d cannot read", s.Name, v.data, s.Version),
-				fmt.Sprintf("Set version = %d, or restore the data from before the upgrade: isonomia rollback --with-state.", v.data))
+				fmt.Sprintf("%s%d, or restore the data from before the upgrade: isonomia rollback --with-state.", c.inLanguage("Use an image of PostgreSQL ", "Set version = "), v.data))
 		}
 		c.versions[s.Name] = v
 	}

@@ -104,7 +104,7 @@ func (c *composer) checkClosedPortAccess(s *config.Service, node string) {
 		if c.in.Adapt {
 			c.warnOnce("%s", summary)
 		} else {
-			c.fail(s.Range, summary, `Pin both services to the same node, or set expose = "public" on the port.`)
+			c.fail(s.Range, summary, "Pin both services to the same node, or "+c.inLanguage("publish the port under ports.", `set expose = "public" on the port.`))
 		}
 	}
 }

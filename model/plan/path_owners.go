@@ -88,7 +88,8 @@ func (c *composer) resolveHostPaths(s *config.Service, r *state.InstanceSpec) {
 				use.Choices = unused(c.candidates(s))
 			}
 			if !m.ReadOnly && rights.IsDataPath(m.From) && c.hostPathVolumeOf(m.From) == nil {
-				c.warnOnce(`%s stays on %s, because its data is in the host path %s, which is in no snapshot or backup: add a service with type = "volume" and host_path = %[3]q`, s.Name, c.in.nodeNames(c.where[s.Name]), m.From)
+				c.warnOnce("%s stays on %s, because its data is in the host path %s, which is in no snapshot or backup: %s", s.Name, c.in.nodeNames(c.where[s.Name]), m.From,
+					c.inLanguage("use a named volume instead", fmt.Sprintf(`add a service with type = "volume" and host_path = %q`, m.From)))
 			} else if !m.ReadOnly {
 				c.note("%s stays on %s, because it writes to host paths there", s.Name, c.in.nodeNames(c.where[s.Name]))
 			}

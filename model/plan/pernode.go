@@ -65,18 +65,20 @@ func setIndexEnvVariable(r *state.InstanceSpec) {
 // deployment fails. An automatic repair runs a single instance instead, so that it does not block other services.
 func (c *composer) allowsSeveralPerNode(s *config.Service, r *state.InstanceSpec) bool {
 	var why, hint string
+	setting := c.inLanguage("several replicas on one node", "per_node")
 	switch {
 	case !r.PerNode:
 		return false
 	case r.Exclusive:
-		why, hint = "the service writes to files that only one instance may use at a time (the files of an exclusive service), so only one instance may run", "Use a database server, or remove per_node."
+		why, hint = "the service writes to files that only one instance may use at a time (the files of an exclusive service), so only one instance may run", "Use a database server, or "+c.inLanguage("run one replica.", "remove per_node.")
 	case len(r.Spec.Ports) > 0 && !r.Spec.Floating:
-		why, hint = "the program binds its port itself, and only one process can bind a port", `Pass self.port.NAME to the program unchanged, or set "to" or listen = "fds" in the port block.`
+		why, hint = "the program binds its port itself, and only one process can bind a port", c.inLanguage("Remove network_mode: host, or run one replica on each node.",
+			`Pass self.port.NAME to the program unchanged, or set "to" or listen = "fds" in the port block.`)
 	default:
 		return true
 	}
 	if !c.in.Adapt && (r.Node == c.where[s.Name][0] || !c.diags.HasErrors()) { // Report the error once, not for each node.
-		c.fail(s.Range, fmt.Sprintf("service %q cannot have per_node: %s", s.Name, why), hint)
+		c.fail(s.Range, fmt.Sprintf("service %q cannot have %s: %s", s.Name, setting, why), hint)
 	}
 	return false
 }

@@ -400,7 +400,8 @@ func (c *composer) assign(s *config.Service, r state.Reservation) {
 				hint += " " + portSharingHint
 			}
 			if _, fixed := c.numbers.fixed[r.Resource][r.Number]; !fixed {
-				hint = fmt.Sprintf(`%s was assigned that port automatically. Choose another port number, or set other ranges in an ids "ports" block in the model of %[1]s.`, holder)
+				hint = fmt.Sprintf("%s was assigned that port automatically. Choose another port number%s", holder,
+					c.inLanguage(".", fmt.Sprintf(`, or set other ranges in an ids "ports" block in the model of %s.`, holder)))
 			}
 			c.fail(portRange(s, r.Name), fmt.Sprintf("port %d on %s is taken by %s", r.Number, c.in.State.NodeName(r.Node), holder), hint)
 			return
@@ -424,7 +425,7 @@ func (c *composer) assigned(s *config.Service, r state.Reservation, n int, ok bo
 		c.numbers.usedUp[r.Counter()] = true
 		rng := c.in.rangeOf(r)
 		c.fail(portRange(s, r.Name), fmt.Sprintf("the %s %s in the range %v are used up, by %s", r.Scope, r.Resource, rng, c.numbers.holders(r, rng)),
-			fmt.Sprintf("Widen the range with ids %q { %s = ... }, or undeploy one of these services.", r.Resource, r.Scope))
+			c.inLanguage("Remove one of these services.", fmt.Sprintf("Widen the range with ids %q { %s = ... }, or undeploy one of these services.", r.Resource, r.Scope)))
 		return
 	}
 	r.Number = n

@@ -294,10 +294,10 @@ func (x *replicaPlanner) reportReplicaShortage(possible int) {
 		return x.in.State.Nodes.At(id).Takes() && !tolerated
 	})
 	if !s.State.Strict || x.in.Adapt || was.Strict && possible+len(kept) >= s.State.Replicas {
-		x.warn("%s has replicas = %d, but there are suitable nodes for only %d (%s)", s.Name, s.State.Replicas, possible, x.describeUnsuitableNodes())
+		x.warn("%s has %s%d, but there are suitable nodes for only %d (%s)", s.Name, x.inLanguage("replicas: ", "replicas = "), s.State.Replicas, possible, x.describeUnsuitableNodes())
 		return
 	}
-	d := config.Problem(s.Range, fmt.Sprintf("service %q is strict with replicas = %d, but there are suitable nodes for only %d", s.Name, s.State.Replicas, possible), "Add a node, lower replicas, or remove strict.")
+	d := config.Problem(s.Range, fmt.Sprintf("service %q is strict with %s%d, but there are suitable nodes for only %d", s.Name, x.inLanguage("replicas: ", "replicas = "), s.State.Replicas, possible), "Add a node, lower replicas, or remove strict.")
 	d.Detail = x.describeUnsuitableNodes() + "."
 	x.diags = append(x.diags, d)
 }

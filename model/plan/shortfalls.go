@@ -75,8 +75,8 @@ func CannotCommit(parse config.Parser, s *state.State, system string) map[string
 			if r.IsMirror() {
 				needed = "DRBD"
 			}
-			why[r.Service] = "strict = true needs a replica, and no node can have one (" + x.describeUnsuitableNodes() +
-				"): add a node with " + needed + ", or deploy the model without strict"
+			why[r.Service] = "the setting strict needs a replica, and no node can have one (" + x.describeUnsuitableNodes() +
+				"): add a node with " + needed + ", or deploy without strict"
 		}
 	}
 	return why

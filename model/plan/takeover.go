@@ -84,7 +84,7 @@ func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOve
 	case c.Carrier != "":
 		return cmd, 0, "the service's data fails over together with its database server"
 	case !ever && policy.TakeOver < 0:
-		return cmd, 0, "the service has the setting take_over = \"never\""
+		return cmd, 0, "the service's setting take_over is \"never\""
 	case policy.Replicas > 0 || state.Heir(s, key).HasAll():
 		return cmd, 0, "only a replica that is in sync can replace the primary"
 	case !ever:

@@ -3,6 +3,7 @@ package plan
 import (
 	"slices"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan/placement"
 	"github.com/isonomia-mesh/isonomia/model/query"
@@ -38,6 +39,11 @@ func (l *layout) addApplicationAffinity() {
 
 func (c *composer) isComposeProject() bool {
 	return slices.ContainsFunc(c.services, func(s *config.Service) bool { return s.Range.Filename == query.ComposeModelFile })
+}
+
+// inLanguage returns the form of a piece of advice that fits the user's files.
+func (c *composer) inLanguage(compose, hcl string) string {
+	return suggest.InLanguage(c.isComposeProject(), compose, hcl)
 }
 
 // hasDataWithoutFailover reports whether a node failure would make a service's data unavailable, or set it back to a snapshot.

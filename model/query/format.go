@@ -57,6 +57,12 @@ func IsComposeProject(source state.Source) bool {
 	return translated
 }
 
+// RunsComposeProject reports whether the last model of a system was translated from a Compose project.
+func RunsComposeProject(s *state.State, system string) bool {
+	in, _ := LastModel(s, system)
+	return IsComposeProject(in.Source)
+}
+
 // LastModel returns the deployment (intent) whose model a system runs or is about to run. For an undeployed system, that is the model which it ran
 // last. A deployment that was rolled back counts only if no other model is stored.
 func LastModel(s *state.State, system string) (last state.Intent, found bool) {

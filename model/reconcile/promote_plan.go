@@ -93,7 +93,7 @@ func ServerOf(s *state.State, system, service string) (state.Instance, error) {
 		r, err = StateInstance(s, system, server)
 	}
 	if r.Service != "" && !r.Replicates {
-		err = &Refusal{Message: service + " is not a database server or mirror with a primary", Hint: `Only type = "postgresql" and mirror have replicas. For other data, see isonomia restore --take-over.`}
+		err = &Refusal{Message: service + " is not a database server or mirror with a primary", Hint: "Only PostgreSQL servers and mirrors have replicas. For other data, see isonomia restore --take-over."}
 	}
 	return r, err
 }

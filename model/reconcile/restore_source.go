@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -33,7 +35,7 @@ func Custodian(s *state.State, system, service string) (state.Instance, error) {
 		case r.IsMirror():
 			return r, NoSnapshotsOfMirror(s, system)
 		case !r.Managed:
-			return r, noManagedDataError(r)
+			return r, noManagedDataError(s, r)
 		case r.Obsolete:
 		case s.IsLost(r.CustodyKey()):
 			return r, dataLostError(r)
@@ -46,8 +48,9 @@ func Custodian(s *state.State, system, service string) (state.Instance, error) {
 	return state.Instance{}, refusal
 }
 
-func noManagedDataError(r state.Instance) error {
-	hint := "Isonomia takes snapshots only of services that have a state block. Add a state block to this service in the model."
+func noManagedDataError(s *state.State, r state.Instance) error {
+	hint := suggest.InLanguage(query.RunsComposeProject(s, r.System), "Isonomia takes snapshots only of volumes. Give the service a named volume.",
+		"Isonomia takes snapshots only of services that have a state block. Add a state block to this service in the model.")
 	if volumes := slices.DeleteFunc(r.Spec.Launch.Writes(), path.IsAbs); len(volumes) > 0 {
 		hint = "Name its volumes: " + strings.Join(volumes, ", ") + "."
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -28,12 +30,13 @@ func CheckSize(s *state.State, component string, size int64) error {
 		return nil
 	}
 	name := s.PolicyOf(component).HostPath
-	return fmt.Errorf("%s has more than 100 GB, so its backups need a choice: %s", name, HowToChoose(name))
+	system, _, _ := state.SplitCustodyKey(component)
+	return fmt.Errorf("%s has more than 100 GB, so its backups need a choice: %s", name, HowToChoose(name, query.RunsComposeProject(s, system)))
 }
 
 // HowToChoose says how to include a host path in backups, or to exclude it.
-func HowToChoose(name string) string {
-	return fmt.Sprintf("deploy with x-isonomia: {host_paths: {%s: backup}}, or with skip instead of backup (in HCL, set offsite in its state block)", name)
+func HowToChoose(name string, isCompose bool) string {
+	return suggest.InLanguage(isCompose, fmt.Sprintf("deploy with x-isonomia: {host_paths: {%s: backup}}, or with skip instead of backup", name), "set offsite in its state block")
 }
 
 // UnsavedHostPath is a host path to which a service writes on a node, and that is in no snapshot although nobody has excluded it.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/query"
@@ -106,7 +107,7 @@ func DescribeSkippedSnapshot(s *state.State, store state.InstanceSpec, why strin
 		return fmt.Sprintf("%s gets no snapshot before this update: %s. %s", store.Service, why, left)
 	}
 	return fmt.Sprintf("%s gets no snapshot before this update, so its data cannot be rolled back if the new version changes it: %s. %s. To require a snapshot before every update, set %s",
-		store.Service, why, left, settingInModelSyntax(s, store.System, "x-isonomia: {backups: {at_upgrade: true}}", "at_upgrade = true"))
+		store.Service, why, left, suggest.InLanguage(query.RunsComposeProject(s, store.System), "x-isonomia: {backups: {at_upgrade: true}}", "at_upgrade = true"))
 }
 
 // DescribeObstacle tells the user why a snapshot is not taken. It returns "" for NoObstacle.
@@ -130,19 +131,12 @@ func DescribeObstacle(obstacle budget.Obstacle, f budget.Forecast) string {
 func RemedyForObstacle(s *state.State, store state.InstanceSpec, obstacle budget.Obstacle) string {
 	remedy := "Free some disk space, or add a backup remote on another disk"
 	if obstacle == budget.LongPause {
-		remedy = "Snapshots of large files need no pause if the node's data directory is on XFS or btrfs, or if you set " + settingInModelSyntax(s, store.System, "x-isonomia: {mirror: true}", "mirror = true")
+		remedy = "Snapshots of large files need no pause if the node's data directory is on XFS or btrfs, or if you set " + suggest.InLanguage(query.RunsComposeProject(s, store.System), "x-isonomia: {mirror: true}", "mirror = true")
 	}
 	if policy := s.PolicyOf(store.CustodyKey()); policy.SecondCopy && policy.Copies == 1 {
-		remedy += ". If the data needs no second copy on another node, set " + settingInModelSyntax(s, store.System, "x-isonomia: {copies: 1}", "copies = 1")
+		remedy += ". If the data needs no second copy on another node, set " + suggest.InLanguage(query.RunsComposeProject(s, store.System), "x-isonomia: {copies: 1}", "copies = 1")
 	}
 	return remedy
-}
-
-func settingInModelSyntax(s *state.State, system, compose, hcl string) string {
-	if in, _ := s.Intent(system, s.Systems.At(system).Intent); query.IsComposeProject(in.Source) {
-		return compose
-	}
-	return hcl
 }
 
 func formatEstimatedDuration(d time.Duration, f budget.Forecast) string {

@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -51,9 +50,8 @@ func (a *Agent) warnOfSkippedSnapshot(s *state.State, r, store state.InstanceSpe
 	} else if disk.IsFull(why) {
 		reason = "the snapshot does not fit on the disk"
 	}
-	reason = strings.ReplaceAll(reason, "; ", ", ") // semicolons separate the warnings of an instance
 	text := timelines.DescribeSkippedSnapshot(s, store, a.instances.withoutSecrets(s, store, reason))
-	a.instances.warnings.Store(startWarning{r.Key, store.Service}, text)
+	a.instances.warnings.Store(startWarning{r.Key, store.Service}, skippedSnapshot(text))
 	a.cfg.emit("state-failed", r, "%s", text)
 }
 

@@ -124,7 +124,7 @@ func (c Catalogue) holdCopies(ctx context.Context, s *state.State) (int, error) 
 			continue
 		}
 		if err := c.cfg.States.FetchCopy(ctx, s, snap, c.cfg.Dir); err != nil {
-			failed = fmt.Errorf("generation %d of %s: %w", snap.Generation, snap.Service, err)
+			failed = fmt.Errorf("snapshot %d of %s: %w", snap.Generation, snap.Service, err)
 			continue
 		}
 		if held.Items = append(held.Items, state.HeldSnapshot{Key: key, ID: snap.ID}); len(held.Items) == 100 {

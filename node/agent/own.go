@@ -443,6 +443,10 @@ type Observation struct {
 	SnapshotFailure string `json:"snapshot_failure,omitempty"`
 	// StartWarning is what was wrong with the visit at its start.
 	StartWarning string `json:"start_warning,omitempty"`
+	// SkippedSnapshots has the parts of StartWarning that tell of a skipped snapshot, by the service of the data.
+	SkippedSnapshots map[string]string `json:"skipped_snapshots,omitempty"`
+	// WaitsForSnapshot says that Trouble is the wait for the snapshot before its update.
+	WaitsForSnapshot bool `json:"waits_for_snapshot,omitempty"`
 	// StartIncomplete says that the warning still holds.
 	StartIncomplete bool `json:"start_incomplete,omitempty"`
 	// Progressing says that its start takes long because of work on data.

@@ -121,7 +121,7 @@ func (a *Agent) replaceData(ctx context.Context, s *state.State, r state.Instanc
 		return before, 0, errors.Join(err, stage.EndRestore()) // the previous data is intact
 	}
 	snap.Checked = time.Now().UTC() // the load has verified the snapshot, even if it was imported
-	snap.Node, snap.At, snap.Why, snap.Stored = a.cfg.Node, snap.Checked, fmt.Sprintf("generation %d restored", snap.Generation), 0
+	snap.Node, snap.At, snap.Why, snap.Stored = a.cfg.Node, snap.Checked, fmt.Sprintf("restored from snapshot %d", snap.Generation), 0
 	snap.Remote = a.cfg.Replica.State().Snapshots.At(snap.Key()).Remote // the snapshot may have been evicted to a remote meanwhile
 	snap.Optional = false
 	snap.Incidental, snap.Bystander, snap.Archive = true, false, state.Archive{}

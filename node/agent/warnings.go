@@ -26,7 +26,10 @@ const (
 // liveWarning returns the current text of a warning about a running program, or "" once the warning no longer applies.
 type liveWarning func(pid int) string
 
-// preparationWait describes what an instance is waiting for before it can start. It is not a warning, and is shown only if the wait is long.
+// skippedSnapshot is the warning that the data of a service, which is its topic, got no snapshot before the update.
+type skippedSnapshot string
+
+// preparationWait describes the snapshot that an instance is waiting for before it can start. It is not a warning, and is shown only if the wait is long.
 type preparationWait struct {
 	text  string
 	since time.Time
@@ -41,12 +44,19 @@ func (i *instances) addStartWarnings(s *state.State, all map[string]Observation)
 		ob, observed := all[key.instance]
 		if waits, isPreparation := warning.(preparationWait); isPreparation {
 			if time.Since(waits.since) > slowPreparationThreshold {
-				ob.Trouble = waits.text
+				ob.Trouble, ob.WaitsForSnapshot = waits.text, true
 				all[key.instance] = ob
 			}
 			continue
 		}
 		text, _ := warning.(string)
+		if skipped, isSkip := warning.(skippedSnapshot); isSkip {
+			text = string(skipped)
+			if ob.SkippedSnapshots == nil {
+				ob.SkippedSnapshots = map[string]string{}
+			}
+			ob.SkippedSnapshots[key.about] = text
+		}
 		live, isLive := warning.(liveWarning)
 		if isLive && ob.Running {
 			text = live(ob.PID)

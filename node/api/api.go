@@ -23,6 +23,8 @@ type Error struct {
 	Where   string `json:"where,omitempty"` // file:line, or the service or node concerned
 	// Diagnostics is rendered text, one per problem, when Code is CodeInvalidModel.
 	Diagnostics []string `json:"diagnostics,omitempty"`
+	// Problems has the same problems as fields.
+	Problems []Diagnostic `json:"problems,omitempty"`
 	// NotLeader says that the request was passed on to a node that no longer leads, and was not begun there.
 	NotLeader bool `json:"not_leader,omitempty"`
 }
@@ -121,6 +123,10 @@ type Instance struct {
 	Run *Run `json:"run,omitempty"`
 	// StartWarning says what was wrong at its start, such as the answer that a published service gave, until the next deployment.
 	StartWarning string `json:"start_warning,omitempty"`
+	// WaitsForSnapshot says that it has been waiting for a while for the snapshot before its update.
+	WaitsForSnapshot bool `json:"waits_for_snapshot,omitempty"`
+	// SkippedSnapshots has the parts of StartWarning that tell of data without a snapshot before this update, by the service of the data.
+	SkippedSnapshots map[string]string `json:"skipped_snapshots,omitempty"`
 	// StartIncomplete says that the warning still holds: a port is closed, a check fails, or data are being worked on.
 	StartIncomplete bool `json:"start_incomplete,omitempty"`
 	// ChangedFiles are the mounted files, by their paths in the container, whose private copies the program has changed. No snapshot has these changes.
@@ -217,8 +223,10 @@ type Status struct {
 	FailureCost *FailureCost `json:"failure_cost,omitempty"`
 	// Compose says that the system is a Compose project.
 	Compose bool `json:"compose,omitempty"`
-	// Labels has the Instance.Label of each volume and mount, by service. It includes those of earlier deployments.
+	// Labels has the Instance.Label of each volume and mount, and of each service whose Compose name differs, by service. It includes earlier volumes.
 	Labels map[string]string `json:"labels,omitempty"`
+	// Names has, for the same services, the name that every command and route accepts, such as db_data, ./images or volume:db.
+	Names map[string]string `json:"names,omitempty"`
 	// Volumes are the named volumes of a Compose project that are deployed or still have data. A WatchEvent has none.
 	Volumes []NamedVolume `json:"volumes,omitempty"`
 	// Remedies say what brings back the services that wait for a node that is down. A WatchEvent has none.
@@ -400,7 +408,7 @@ type PlanRequest struct {
 	WithState bool `json:"with_state,omitempty"`
 	// AbandonVolumes lets a deploy or a rollback go on although a service would no longer see the data in one of its volumes.
 	AbandonVolumes bool `json:"abandon_volumes,omitempty"`
-	// Node is where a restore places the service, and Snapshot the generation of its state; 0: the newest. A restart is on that node only; "" means
+	// Node is where a restore places the service, and Snapshot the number of its snapshot; 0: the newest. A restart is on that node only; "" means
 	// everywhere.
 	Node     string `json:"node,omitempty"`
 	Snapshot uint64 `json:"snapshot,omitempty"`
@@ -538,6 +546,8 @@ type Plan struct {
 	FailureCost *FailureCost `json:"failure_cost,omitempty"`
 	// SameFailureCost says that the change leaves the system's protection as it is.
 	SameFailureCost bool `json:"same_failure_cost,omitempty"`
+	// SkippedSnapshots names the services of which Warnings says that their data will get no snapshot before the update.
+	SkippedSnapshots []string `json:"skipped_snapshots,omitempty"`
 }
 
 // DeployRequest is the body of POST /v1/deploy, for every kind of PlanRequest.

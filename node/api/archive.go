@@ -87,7 +87,7 @@ func (c *Client) ImportSnapshot(ctx context.Context, system, service string, tar
 	return out, nil
 }
 
-// DiffSnapshots says in what generation to differs from generation from.
+// DiffSnapshots says in what the snapshot to differs from the snapshot from.
 func (c *Client) DiffSnapshots(ctx context.Context, system, service string, from, to uint64) (SnapshotDiff, error) {
 	path := "/v1/snapshots/diff?" + snapshotQuery(system, service, map[string]uint64{"from": from, "to": to})
 	return call[SnapshotDiff](ctx, c, stateTimeout, http.MethodGet, path, nil)

@@ -288,9 +288,6 @@ func decodeError(status int, raw []byte) *Error {
 	e := &Error{}
 	if json.Unmarshal(raw, e) == nil && e.Message != "" {
 		e.Code = cmp.Or(e.Code, CodeFailed)
-		if e.Code == CodeNotFound && e.Hint == "" && strings.HasPrefix(e.Message, "there is no ") && strings.Contains(e.Message, " /v1/") {
-			e.Hint = "The node may run an earlier release: compare with isonomia version, and upgrade it."
-		}
 		return e
 	}
 	text := strings.TrimSpace(string(raw[:min(len(raw), 200)]))

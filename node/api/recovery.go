@@ -39,6 +39,7 @@ type BackedUpSnapshot struct {
 	Size       int64     `json:"size"`
 	Verdict    string    `json:"verdict"`             // verified, bad or untried
 	HostPath   string    `json:"host_path,omitempty"` // in BackupContents, the path that the service stands for
+	Name       string    `json:"name,omitempty"`      // in BackupContents, what a user types for the service
 }
 
 // BackupContents lists the backups on a remote, the newest first, and the snapshots in one of them.

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Snapshot is a row of GET /v1/snapshots?system=NAME&service=NAME: one kept generation of a service's state.
+// Snapshot is a row of GET /v1/snapshots?system=NAME&service=NAME: one kept snapshot of a service's data.
 type Snapshot struct {
 	System     string     `json:"system"`
 	Service    string     `json:"service"`
@@ -44,6 +44,8 @@ type Snapshot struct {
 	// to have one.
 	CutWith  []string `json:"cut_with,omitempty"`
 	CutLacks []string `json:"cut_lacks,omitempty"`
+	// ShownWhy is Why in the words that people see. It is absent if those are the same.
+	ShownWhy string `json:"shown_why,omitempty"`
 }
 
 // NewestSnapshots returns the newest snapshot of each service and container, ignoring strays. list must be sorted newest first.
@@ -102,8 +104,8 @@ type Restored struct {
 	Service    string        `json:"service"`
 	Node       string        `json:"node"`
 	Generation uint64        `json:"generation"` // that was restored
-	Now        uint64        `json:"now"`        // the new generation under which the restored content is recorded
-	Safety     uint64        `json:"safety"`     // the generation of the replaced data; 0 if none were saved
+	Now        uint64        `json:"now"`        // the new number under which the restored content is recorded
+	Safety     uint64        `json:"safety"`     // the snapshot of the replaced data; 0 if none were saved
 	Size       int64         `json:"size"`
 	Pause      time.Duration `json:"pause"` // nanoseconds
 	// MayRunOn names the unreachable node on which the service may still run after a take-over.

@@ -86,7 +86,7 @@ func (n *Restorer) previewOnLeaderState(ctx context.Context, system, service str
 			return api.ActionPlan{}, err
 		}
 		p, err := preview(s)
-		view.LabelActionPlan(&p, view.Labels(s, cluster.SystemOf(system)))
+		view.PrepareActionPlan(&p, view.Reader(s, cluster.SystemOf(system)))
 		return p, err
 	})
 }

@@ -137,7 +137,7 @@ func (n *Deployer) forecastSnapshots(ctx context.Context, s *state.State, u *cha
 	for _, r := range stores {
 		switch text, isTaken := timelines.DescribeForecast(then, r.InstanceSpec, forecasts[r.Key]); {
 		case !isTaken:
-			warnings = append(warnings, text)
+			warnings, u.skippedSnapshots = append(warnings, text), append(u.skippedSnapshots, r.Service)
 		case text != "":
 			u.plan.Notes = append(u.plan.Notes, text)
 		}

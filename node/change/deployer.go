@@ -21,6 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/plan/external"
 	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -96,7 +97,7 @@ func (n *Deployer) Plan(ctx context.Context, req api.PlanRequest, authorize Auth
 	u.plan.Warnings = append(u.plan.Warnings, disagreements...)
 	u.plan.Warnings = append(u.plan.Warnings, n.forecastSnapshots(ctx, s, &u)...)
 	u.plan.Warnings = append(u.plan.Warnings, n.hostPathRestoreWarnings(ctx, s, u.plan.System, u.plan.Returns)...)
-	n.describeNewHostPaths(ctx, s, &u.plan)
+	n.describeNewHostPaths(ctx, s, &u.plan, query.IsComposeProject(u.draft.Source))
 	if len(req.NewSecrets) > 0 && takesSecrets(req) {
 		u.same = false // a secret that only an ingress uses gets a generation too, so that a rollback can undo it
 		u.changesSecrets = true
@@ -111,7 +112,7 @@ func (n *Deployer) Plan(ctx context.Context, req api.PlanRequest, authorize Auth
 	if len(req.Explain) > 0 {
 		err = explain(s, req, u, &out)
 	}
-	view.LabelPlan(&out, view.Labels(s, out.System, u.draft.Source)) // for the explanations
+	view.PreparePlan(&out, view.Reader(s, out.System, u.draft.Source)) // for the explanations
 	return out, err
 }
 

@@ -24,7 +24,7 @@ const measuringTime = 5 * time.Second
 var callPathSizes = rpc.Call[[]string, map[string]hostpath.Size]{Pattern: "POST /path-sizes", From: rpc.Managers, Idempotent: true, Timeout: 2 * measuringTime}
 
 // describeNewHostPaths states the size of each host path that the plan adds to snapshots and backups.
-func (n *Deployer) describeNewHostPaths(ctx context.Context, s *state.State, p *diff.Plan) {
+func (n *Deployer) describeNewHostPaths(ctx context.Context, s *state.State, p *diff.Plan, isCompose bool) {
 	added := slices.DeleteFunc(slices.Clone(p.Added), func(r state.InstanceSpec) bool {
 		return r.Spec.HostPath == "" || !r.Managed || s.Policy(r.System, r.Service).Managed && s.Custody.At(r.CustodyKey()).Node == r.Node
 	})
@@ -42,7 +42,7 @@ func (n *Deployer) describeNewHostPaths(ctx context.Context, s *state.State, p *
 		case policy.NotOffsite:
 			p.Notes = append(p.Notes, text+" is part of snapshots, but not of backups")
 		case size.Bytes > snapshots.MaxUnaskedHostPath && !policy.AnySize:
-			p.Warnings = append(p.Warnings, fmt.Sprintf("%s has more than 100 GB, so backups fail until you choose: %s", text, snapshots.HowToChoose(r.Spec.HostPath)))
+			p.Warnings = append(p.Warnings, fmt.Sprintf("%s has more than 100 GB, so backups fail until you choose: %s", text, snapshots.HowToChoose(r.Spec.HostPath, isCompose)))
 		default:
 			p.Notes = append(p.Notes, text+" is part of snapshots and backups")
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
+	"github.com/isonomia-mesh/isonomia/node/api/message"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/parsed"
 	"github.com/isonomia-mesh/isonomia/node/view"
@@ -46,6 +46,8 @@ type change struct {
 	changesSecrets bool
 	// renamesVolumes says that a deploy has other names for its volumes than the newest intent, and so must be sent even if nothing else differs.
 	renamesVolumes bool
+
+	skippedSnapshots []string // see api.Plan.SkippedSnapshots
 }
 
 // planChange composes the requested change on a State. schemas are those of the request's packages.
@@ -171,14 +173,7 @@ func planModel(compose plan.Compose, d diff.Draft) (change, error) {
 }
 
 func InvalidModel(diags config.Diagnostics, src state.Source) error {
-	e := &api.Error{Code: api.CodeInvalidModel, Message: diags.Error()}
-	for _, d := range diags {
-		e.Diagnostics = append(e.Diagnostics, config.Diagnostics{d}.Text(src, 100, false))
-		if e.Where == "" && d.Subject.File != "" {
-			e.Where, e.Hint = fmt.Sprintf("%s:%d", d.Subject.File, d.Subject.Line), d.Hint
-		}
-	}
-	return e
+	return message.InvalidModel(diags, src, query.IsComposeProject(src))
 }
 
 func hasSameFiles(stored, sent state.Source) bool {
@@ -305,21 +300,15 @@ func explainable(m *config.Model, p diff.Plan) []string {
 
 func apiPlan(s *state.State, u change) api.Plan {
 	p := api.Plan{Strangers: u.strangers, System: u.plan.System, Base: u.plan.Base, Digest: u.plan.Digest, Empty: u.same, Changes: []api.Change{}}
-	hinted := func(texts []string) (out []string) {
-		for _, text := range texts {
-			out = append(out, view.Hinted(s, p.System, text))
-		}
-		return out
-	}
-	p.KeepsRunning = u.draft.KeepsRunning
+	p.KeepsRunning, p.SkippedSnapshots = u.draft.KeepsRunning, u.skippedSnapshots
 	p.Ingress = view.IngressChanges(u.plan.IngressChanges)
-	p.Warnings = hinted(u.plan.Warnings)
+	p.Warnings = slices.Clone(u.plan.Warnings)
 	if !u.same {
-		p.Notes = hinted(u.plan.Notes)
+		p.Notes = slices.Clone(u.plan.Notes)
 	}
 	jobs := plan.JobsOf(&u.plan, s)
 	for _, c := range u.plan.Changes {
-		a := api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), Reasons: hinted(c.Reasons), Pause: wording.Plain(c.Pause)}
+		a := api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), Reasons: c.Reasons, Pause: c.Pause}
 		a.Job = jobs[c.Service]
 		a.PolicyOnly = c.PolicyOnly
 		a.Image = c.Image
@@ -352,7 +341,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 	if len(p.Changes)+len(p.Ingress) == 0 && !u.same && !u.changesSecrets {
 		p.Notes = append(p.Notes, "only the model's text changed: nothing is started or stopped")
 	}
-	view.LabelPlan(&p, view.Labels(s, p.System, u.draft.Source))
+	view.PreparePlan(&p, view.Reader(s, p.System, u.draft.Source))
 	return p
 }
 

@@ -131,7 +131,7 @@ func cannotRollBackData(target state.Intent, lack []string) error {
 			Hint: "Roll back without --with-state."}
 	}
 	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nothing was changed: there is no snapshot of %s from the update that followed generation %d", strings.Join(lack, ", "), target.Last),
-		Hint: "To keep the current data, roll back without --with-state. To go back to other data, choose it in isonomia snapshots, and then run isonomia restore SERVICE@GENERATION."}
+		Hint: "To keep the current data, roll back without --with-state. To go back to other data, choose it in isonomia snapshots, and then run isonomia restore SERVICE@NUMBER."}
 }
 
 // runningRepair names a rollback or a restore that has not finished. A rollback that only ended it would leave the last update in

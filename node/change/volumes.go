@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -48,9 +49,9 @@ func (n *Deployer) checkNoVolumeDataAbandoned(ctx context.Context, s *state.Stat
 			}
 		}
 		for _, o := range n.fetchOrphanedVolumes(ctx, s, c.Node, change) {
-			problem, wayOut := o.Describe(c.New.Service)
+			problem, wayOut := o.Describe(c.New.Service, query.RunsComposeProject(s, p.System))
 			if req.Kind == state.KindRollback {
-				wayOut = "deploy the earlier model instead, and " + wayOut
+				wayOut = "deploy the earlier files instead, and " + wayOut
 			}
 			if !req.AbandonVolumes {
 				return &api.Error{Code: api.CodeConflict, Message: problem,

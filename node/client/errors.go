@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message"
 )
 
 // ModelError lists the errors in a model. It wraps an *api.Error with api.CodeInvalidModel.
@@ -21,13 +22,8 @@ const diagnosticLineWidth = 80
 func (e *ModelError) Error() string { return e.Diagnostics.Text(e.Source, diagnosticLineWidth, false) }
 
 func (e *ModelError) Unwrap() error {
-	out := &api.Error{Code: api.CodeInvalidModel, Message: "the model has " + words.Count(len(e.Diagnostics), "problem")}
-	for _, d := range e.Diagnostics {
-		out.Diagnostics = append(out.Diagnostics, config.Diagnostics{d}.Text(e.Source, diagnosticLineWidth, false))
-		if out.Where == "" && d.Subject.File != "" {
-			out.Where, out.Hint = fmt.Sprintf("%s:%d", d.Subject.File, d.Subject.Line), d.Hint
-		}
-	}
+	out := message.InvalidModel(e.Diagnostics, e.Source, false)
+	out.Message = "the model has " + words.Count(len(e.Diagnostics), "problem")
 	return out
 }
 

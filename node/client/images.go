@@ -276,11 +276,11 @@ func (s *imageUpload) sendImage(ctx context.Context, o *pack.Original, digest fu
 func unusedSettingWarnings(svc *config.Service, original, packed image.Config) (notes []string) {
 	launch := svc.Run.Launch
 	if original.HealthCommand() != nil && packed.Health == nil && svc.Health == nil && !launch.Supervision.NoImageHealth {
-		notes = append(notes, fmt.Sprintf("the HEALTHCHECK of %s is not used while its image is stored without layers: write a health block, "+
+		notes = append(notes, fmt.Sprintf("the HEALTHCHECK of %s is not used while its image is stored without layers: give the service a health check, "+
 			"or deploy with --rebuild once all nodes are upgraded", svc.Name))
 	}
 	if original.RawStopSignal != "" && launch.StopSignal == "" && packed.StopSignal == "" && types.SignalNumber(packed.RawStopSignal) == 0 {
-		notes = append(notes, fmt.Sprintf("%s is stopped by SIGTERM, not by its image's STOPSIGNAL %.20q: run { stop_signal = ... } sets another signal", svc.Name, original.RawStopSignal))
+		notes = append(notes, fmt.Sprintf("%s is stopped by SIGTERM, not by its image's STOPSIGNAL %.20q: the setting stop_signal sets another signal", svc.Name, original.RawStopSignal))
 	}
 	return notes
 }

@@ -34,11 +34,12 @@ func (n *Server) handler() http.Handler {
 	guard, judges := n.guard(), n.judges()
 	for _, group := range n.routeGroups() {
 		for _, rt := range group.Routes {
-			mux.HandleFunc(rt.Pattern, guard.Protect(ruleOf(rt, judges), n.afterUpgrade(rt.Pattern, rt.ServeHTTP)))
+			mux.HandleFunc(rt.Pattern, n.withComposeNames(guard.Protect(ruleOf(rt, judges), n.afterUpgrade(rt.Pattern, rt.ServeHTTP))))
 		}
 	}
 	mux.HandleFunc("/", handle(func(r *http.Request) (any, error) {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: "there is no " + r.Method + " " + r.URL.Path}
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "there is no " + r.Method + " " + r.URL.Path,
+			Hint: "The node may run an earlier release: compare with isonomia version, and upgrade it."}
 	}))
 	return namesSystems(mux)
 }
@@ -58,7 +59,7 @@ func handle(f func(r *http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		v, err := f(r)
 		if err != nil {
-			writeError(w, err)
+			writeError(w, explain(r.Context(), err))
 			return
 		}
 		if list := reflect.ValueOf(v); list.Kind() == reflect.Slice && list.IsNil() {

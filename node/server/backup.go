@@ -177,7 +177,7 @@ func (n *Server) postDrill(w http.ResponseWriter, r *http.Request) {
 	req, err := n.drillRequest(r)
 	switch leader := n.cluster.Raft.Leader(); {
 	case err != nil:
-		writeError(w, err)
+		writeError(w, explain(r.Context(), err))
 	case leader == n.cluster.Self:
 		n.runDrillAsLeader(r.Context(), w, req)
 	case leader == "" || access.Node(r.Context()) != "":
@@ -193,9 +193,9 @@ func (n *Server) runDrillAsLeader(ctx context.Context, w http.ResponseWriter, re
 	out, begun := newLines(w), false
 	err := n.cfg.Drills.Drill(ctx, req, func(ev api.DrillEvent) { begun, _ = true, out.send(ev) })
 	if err != nil && begun {
-		_ = out.send(api.DrillEvent{Error: cluster.AsError(err)})
+		_ = out.send(api.DrillEvent{Error: explain(ctx, err)})
 	} else if err != nil {
-		writeError(w, err)
+		writeError(w, explain(ctx, err))
 	}
 }
 

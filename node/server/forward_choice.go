@@ -76,7 +76,7 @@ func forwardablePorts(s *state.State, r state.Instance, asked string) ([]forward
 	for _, p := range all {
 		known = append(known, fmt.Sprintf("%s (%d)", p.Port, p.Number))
 	}
-	hint := "It has " + cmp.Or(strings.Join(known, ", "), "no ports in its model") + "."
+	hint := "It has " + cmp.Or(strings.Join(known, ", "), "no declared ports") + "."
 	if inContainer {
 		hint += fmt.Sprintf(" For a container, you can also specify any other port by its number: isonomia port-forward %s NUMBER", r.Service)
 	}

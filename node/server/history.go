@@ -103,5 +103,5 @@ func (n *Server) getGraph(r *http.Request) (any, error) {
 	for _, instance := range view.Listed(s, system) {
 		instances = append(instances, view.Instance(still, instance, nil))
 	}
-	return graph.Labelled(graph.OfState(s, in, m, instances), m, view.Labels(s, system)), nil
+	return graph.Labelled(graph.OfState(s, in, m, instances), m, view.Reader(s, system)), nil
 }

@@ -112,7 +112,7 @@ func (q logQuery) values() url.Values {
 func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 	q, err := parseLogQuery(r)
 	if err != nil {
-		writeError(w, err)
+		writeError(w, explain(r.Context(), err))
 		return
 	}
 	if access.Node(r.Context()) != "" {
@@ -124,7 +124,7 @@ func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 		_, err = cluster.MemberNamed(n.cluster.State(), q.node)
 	}
 	if err != nil {
-		writeError(w, err)
+		writeError(w, explain(r.Context(), err))
 		return
 	}
 	n.sendMergedLogs(r.Context(), w, q)

@@ -79,14 +79,14 @@ func (n *Server) postBuild(w http.ResponseWriter, r *http.Request) {
 		err = build.Check(&req)
 	}
 	if err != nil {
-		writeError(w, err)
+		writeError(w, explain(r.Context(), err))
 		return
 	}
 	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))
 	out := newLines(w)
 	ev, err := n.cfg.Builds.Build(r.Context(), req, func(line string) error { return out.send(api.BuildEvent{Log: line}) })
 	if err != nil {
-		ev = api.BuildEvent{Error: cluster.AsError(err)}
+		ev = api.BuildEvent{Error: explain(r.Context(), err)}
 	}
 	_ = out.send(ev)
 }

@@ -256,5 +256,5 @@ func deploymentResultIn(s *state.State, reply api.DeployReply) (_ access.Result,
 	case in.Outcome == state.Settled:
 		return doneUnless(), true
 	}
-	return doneUnless(strings.TrimSuffix(ended[in.Outcome]+": "+view.Hinted(s, reply.System, in.Reason), ": ")), in.Outcome.Final()
+	return doneUnless(strings.TrimSuffix(ended[in.Outcome]+": "+view.Prepare(s, reply.System, in.Reason), ": ")), in.Outcome.Final()
 }

@@ -70,7 +70,7 @@ func (n *Server) getWatch(w http.ResponseWriter, r *http.Request) {
 	system := cluster.SystemOf(r.URL.Query().Get("system"))
 	number, err := intParam(r, "intent", 0)
 	if err != nil {
-		writeError(w, err)
+		writeError(w, explain(r.Context(), err))
 		return
 	}
 	changed, stop := n.cluster.Raft.Watch()

@@ -78,7 +78,7 @@ var (
 )
 
 func snapshotParam(name string) route.Param {
-	return route.Query[uint64](name, "The number (generation) of a snapshot. Default: the newest.")
+	return route.Query[uint64](name, "The number of a snapshot. Default: the newest.")
 }
 
 func (n *Server) statusRoutes() []route.Route {

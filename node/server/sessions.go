@@ -43,7 +43,7 @@ func upgradeHandler[Q any](serve func(w http.ResponseWriter, r *http.Request, re
 		if err != nil || json.Unmarshal(body, &req) != nil || !isKnown {
 			writeError(w, &api.Error{Code: api.CodeUsage, Message: api.NoSession})
 		} else if err := serve(w, r, req, body); err != nil {
-			writeError(w, err)
+			writeError(w, explain(r.Context(), err))
 		}
 	}
 }
@@ -134,7 +134,7 @@ func serveSession(ctx context.Context, w http.ResponseWriter, r *http.Request, t
 	code, gone, err := session.Serve(ctx, conn, frames, terminal, work)
 	end := api.ExecEnd{Code: code}
 	if err != nil {
-		end.Error = cluster.AsError(err)
+		end.Error = explain(ctx, err)
 	}
 	_ = frames.SendJSON(api.FrameEnd, end)
 	select {

@@ -107,7 +107,7 @@ func (n *Server) asked(r *http.Request, generation string) (state.Snapshot, snap
 func (n *Server) getArchive(w http.ResponseWriter, r *http.Request) {
 	snap, id, err := n.asked(r, "generation")
 	if err != nil {
-		writeError(w, err)
+		writeError(w, explain(r.Context(), err))
 		return
 	}
 	w.Header().Set("Content-Type", "application/x-tar")

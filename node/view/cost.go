@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
@@ -48,11 +49,11 @@ func FailureCost(s *state.State, in state.Intent, cost plan.Cost, dead ...string
 	}
 	downtime := addDowntime(out, cost.Down)
 	loss := addDataLoss(out, cost.Lost)
-	labels := Labels(s, in.System, in.Source)
-	out.Message = labels.In(premise + ": " + downtime + "; " + loss + ".")
+	reader := Reader(s, in.System, in.Source)
+	out.Message = reader.Prepare(premise + ": " + downtime + "; " + loss + ".")
 	if r := cost.Remedy; r.Kind != "" {
 		message, paste := describeRemedy(r, query.IsComposeProject(in.Source))
-		out.Remedy = &api.Remedy{Kind: string(r.Kind), Message: labels.In(message), Paste: addSystemFlagToCommands(s, in.System, paste)}
+		out.Remedy = &api.Remedy{Kind: string(r.Kind), Message: reader.Prepare(message), Paste: reader.Prepare(paste)}
 	}
 	return out
 }
@@ -115,12 +116,7 @@ func addDataLoss(out *api.FailureCost, lost []plan.Fate) string {
 }
 
 func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
-	either := func(yaml, hcl string) string {
-		if isCompose {
-			return yaml
-		}
-		return hcl
-	}
+	inLanguage := func(yaml, hcl string) string { return suggest.InLanguage(isCompose, yaml, hcl) }
 	services := joinNamesBriefly(r.Services)
 	switch r.Kind {
 	case plan.RemedyRemote:
@@ -130,9 +126,9 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 	case plan.RemedyRevive:
 		return "Failover needs a quorum, so bring back the voters that are down:", "isonomia members"
 	case plan.RemedyVolume:
-		return "Better: give " + services + " a volume in place of the node's path" + either(", for example with x-isonomia.volumes_below.", "."), ""
+		return "Better: give " + services + " a volume in place of the node's path" + inLanguage(", for example with x-isonomia.volumes_below.", "."), ""
 	case plan.RemedyManage:
-		return "Better: remove " + either("managed: false", "managed = false") + " for " + services + ".", ""
+		return "Better: remove " + inLanguage("managed: false", "managed = false") + " for " + services + ".", ""
 	case plan.RemedyPlace:
 		return "No other node can run " + services + "; see why:", "isonomia plan --explain=" + r.Services[0]
 	case plan.RemedySnapshot:
@@ -141,22 +137,22 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 		}
 		return "To copy now:", "isonomia snapshot " + strings.Join(r.Services, " ")
 	case plan.RemedyTakeOver:
-		return "Better: remove " + either("take_over: never", `take_over = "never"`) + " for " + services + ".", ""
+		return "Better: remove " + inLanguage("take_over: never", `take_over = "never"`) + " for " + services + ".", ""
 	case plan.RemedyReplicas:
-		return "To reduce this risk, set in " + services + ":", fmt.Sprintf(either("x-isonomia: {database: {replicas: %d}}", "replicas = %d"), r.Count)
+		return "To reduce this risk, set in " + services + ":", fmt.Sprintf(inLanguage("x-isonomia: {database: {replicas: %d}}", "replicas = %d"), r.Count)
 	case plan.RemedyMirror:
-		return whereToPasteRemedy(r, isCompose), either("x-isonomia: {mirror: true}", "mirror = true")
+		return whereToPasteRemedy(r, isCompose), inLanguage("x-isonomia: {mirror: true}", "mirror = true")
 	case plan.RemedySync:
 		return "This risk remains until the mirror is in sync.", ""
 	case plan.RemedyInstances:
-		return "If two instances can run at once, reduce this risk by setting in " + services + ":", either("deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}", "instances = 2")
+		return "If two instances can run at once, reduce this risk by setting in " + services + ":", inLanguage("deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}", "instances = 2")
 	}
-	settings := []string{fmt.Sprintf(either("every: %s", "every = %q"), quantity.Duration(r.Every))}
+	settings := []string{fmt.Sprintf(inLanguage("every: %s", "every = %q"), quantity.Duration(r.Every))}
 	if r.Freeze && !isCompose { // a Compose service is paused anyway
 		settings = append(settings, "freeze = true")
 	}
 	if r.NoTakeOver {
-		settings = append(settings, either("take_over: never", `take_over = "never"`))
+		settings = append(settings, inLanguage("take_over: never", `take_over = "never"`))
 	}
 	if !isCompose { // HCL takes only one attribute on a line
 		return whereToPasteRemedy(r, isCompose), fmt.Sprintf("copies = %d\n%s", r.Count, strings.Join(settings, "\n"))

@@ -8,7 +8,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 )
 
 // ShownKind returns the command that has made a generation of an intent. State has a restore, and what a one-off command needs, as deployments.
@@ -38,14 +37,10 @@ func GenerationDiff(s *state.State, g state.Generation, limit int) *api.Generati
 	if out.Ingress = IngressChanges(g.Ingress); len(out.Ingress) > 0 {
 		out.Summary = strings.TrimPrefix(out.Summary+", ingress changed", ", ")
 	}
-	labels := Labels(s, g.System)
+	reader := Reader(s, g.System)
 	for _, c := range changes[:len(changes)-out.Omitted] {
-		reasons := make([]string, len(c.Reasons))
-		for i, why := range c.Reasons {
-			reasons[i] = labels.In(wording.Plain(why))
-		}
 		out.Changes = append(out.Changes, api.Change{Action: string(c.Action), Service: c.Service, Index: c.Index, Node: s.NodeName(c.Node), From: s.NodeName(c.From),
-			Reasons: reasons, Image: c.Image, Label: labels.Services[c.Service]})
+			Reasons: append([]string{}, reader.PrepareAll(c.Reasons)...), Image: c.Image, Label: reader.Labels.Services[c.Service]})
 	}
 	return out
 }

@@ -9,9 +9,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
-	"github.com/isonomia-mesh/isonomia/node/api/message/label"
-	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 )
 
 // Problems returns problems as the API shows them; never nil.
@@ -25,7 +22,7 @@ func Problems(s *state.State, problems []health.Problem) []api.Problem {
 
 func describeProblem(s *state.State, p health.Problem) api.Problem {
 	out := api.Problem{Code: string(p.Code), Severity: string(p.Severity), System: p.System, Service: p.Service, Node: p.Node, Since: p.Since,
-		Message: Hinted(s, p.System, p.Message), Hint: Hinted(s, cmp.Or(p.System, p.HintSystem), p.Hint)}
+		Message: Prepare(s, p.System, p.Message), Hint: Prepare(s, cmp.Or(p.System, p.HintSystem), p.Hint)}
 	out.Backup = api.ConcernsBackups(out.Code)
 	if p.Cause != nil {
 		out.Cause = new(describeProblem(s, *p.Cause))
@@ -37,13 +34,13 @@ func describeProblem(s *state.State, p health.Problem) api.Problem {
 func AddRemedies(status *api.Status, s *state.State, remedies []health.Remedy) {
 	for _, r := range remedies {
 		status.Remedies = append(status.Remedies, api.OutageRemedy{Action: api.RemedyAction(r.Action), Services: r.Services, Nodes: r.Nodes,
-			Message: Hinted(s, status.System, r.Message), Hint: Hinted(s, status.System, r.Hint)})
+			Message: Prepare(s, status.System, r.Message), Hint: Prepare(s, status.System, r.Hint)})
 	}
 }
 
 // AddOutage corrects a status's conditions with an outage. The instances alone cannot distinguish a blocked repair from a deployment, and omit
 // services that have no node.
-func AddOutage(status *api.Status, o health.Outage) {
+func AddOutage(status *api.Status, s *state.State, o health.Outage) {
 	const named = 3
 	for i, service := range status.Services {
 		if slices.Contains(o.Services, service.Name) {
@@ -64,22 +61,5 @@ func AddOutage(status *api.Status, o health.Outage) {
 	case n > 1:
 		status.Summary = strings.Join(o.Services[:n-1], ", ") + " and " + o.Services[n-1] + " are down"
 	}
-	status.Summary = label.Set{Compose: status.Compose, Services: status.Labels}.In(status.Summary)
-}
-
-// Hinted rewrites a message for the user: in plain wording, with the names from the system's Compose file, and with --system added to its commands.
-func Hinted(s *state.State, system, text string) string {
-	if text == "" {
-		return ""
-	}
-	return addSystemFlagToCommands(s, system, Labels(s, system).In(wording.Plain(text)))
-}
-
-// addSystemFlagToCommands adds --system to the commands in a text. The default system is named only if there are others, because
-// some commands then insist on a name.
-func addSystemFlagToCommands(s *state.State, system, text string) string {
-	if system == api.DefaultSystem && s.Systems.Len() <= 1 {
-		return text
-	}
-	return hint.ForSystem(system, text)
+	status.Summary = Prepare(s, status.System, status.Summary)
 }

@@ -22,6 +22,9 @@ func Snapshot(s *state.State, snap state.Snapshot) api.Snapshot {
 	out := api.Snapshot{System: snap.System, Service: snap.Service, Container: snap.Container, Component: snap.Service, ID: snap.ID,
 		Generation: snap.Generation, Size: snap.Size, Stored: snap.Stored, Files: snap.Files, At: snap.At, Node: s.NodeName(snap.Node), Why: snap.Why,
 		Holders: []string{}, Stray: snap.Kind().IsStray(), Encrypted: snap.Encrypted, Checked: timeOrNil(snap.Checked), Proven: timeOrNil(snap.Proven), Server: snap.Server, Remote: snap.Remote}
+	if shown := Prepare(s, snap.System, snap.Why); shown != snap.Why {
+		out.ShownWhy = shown
+	}
 	if snap.Verification.Verdict != "" {
 		out.Verification = verify.Describe(s, snap.Verification)
 	}

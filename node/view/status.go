@@ -14,7 +14,7 @@ func Status(s *state.State, system string, seen map[string]agent.Observation) ap
 	sys, instances := s.Systems.At(system), Listed(s, system)
 	in, _ := s.Intent(system, sys.Intent)
 	out := api.Status{Cluster: s.Cluster.ID, System: system, Generation: sys.Generation, Index: s.Index, Settled: Settled(s, system),
-		Outcome: string(in.Outcome), Why: Hinted(s, system, in.Reason), Instances: make([]api.Instance, len(instances))}
+		Outcome: string(in.Outcome), Why: Prepare(s, system, in.Reason), Instances: make([]api.Instance, len(instances))}
 	out.Others = slices.DeleteFunc(Systems(s), func(name string) bool { return name == system })
 	if len(instances) == 0 {
 		out.Systems = out.Others
@@ -22,7 +22,7 @@ func Status(s *state.State, system string, seen map[string]agent.Observation) ap
 	still := s.Still()
 	labels := Labels(s, system)
 	out.Compose = labels.Compose
-	out.Labels = labels.Services
+	out.Labels, out.Names = labels.Services, typedNames(s, system, labels)
 	for i, r := range instances {
 		out.Instances[i] = Instance(still, r, seen)
 		out.Instances[i].Label = labels.Services[r.Service]
@@ -33,7 +33,7 @@ func Status(s *state.State, system string, seen map[string]agent.Observation) ap
 	})
 	out.Replicas = systemReplicas(s, system, seen)
 	out = out.Assessed()
-	out.Summary = labels.In(out.Summary)
+	out.Summary = Prepare(s, system, out.Summary)
 	return out
 }
 

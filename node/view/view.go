@@ -65,7 +65,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 		i.Role = api.RolePrimary
 	}
 	if r.Run.Generation != 0 {
-		i.Run = &api.Run{Generation: r.Run.Generation, Outcome: string(r.Run.Ended), ExitCode: r.Run.ExitCode, Reason: Hinted(s, r.System, r.Run.Reason)}
+		i.Run = &api.Run{Generation: r.Run.Generation, Outcome: string(r.Run.Ended), ExitCode: r.Run.ExitCode, Reason: Prepare(s, r.System, r.Run.Reason)}
 	}
 	o, observed := seen[r.Key]
 	if end, hasFinished := agent.ObserveFinished(&r); hasFinished { // the node's State may be older than this one
@@ -95,14 +95,18 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 		i.ChangedFiles = strings.Split(o.ChangedFiles, "\n")
 	}
 	if o.StartWarning != "" && (o.Progressing || isOfNewestIntent(s, r)) {
-		i.StartWarning = o.StartWarning
+		i.StartWarning = Prepare(s, r.System, o.StartWarning)
+		i.SkippedSnapshots = maps.Clone(o.SkippedSnapshots)
+		for service, warning := range i.SkippedSnapshots {
+			i.SkippedSnapshots[service] = Prepare(s, r.System, warning)
+		}
 		i.StartIncomplete = o.StartIncomplete
 	}
 	if i.Health == "healthy" && r.Phase == state.Active || r.Halted != "" {
 		i.Attempts = 0 // earlier attempts no longer matter
 	}
 	if o.Trouble != "" && i.Reason == "" {
-		i.Reason = o.Trouble
+		i.Reason, i.WaitsForSnapshot = o.Trouble, o.WaitsForSnapshot
 	}
 	if !o.Next.IsZero() && r.Phase != state.Failed && !r.IsJob() && r.Halted == "" {
 		i.NextTry = &o.Next
@@ -130,7 +134,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 			i.NextRun = new(next(r.Passed))
 		}
 	}
-	i.Reason = Hinted(s, r.System, i.Reason)
+	i.Reason = Prepare(s, r.System, i.Reason)
 	return i
 }
 
@@ -230,8 +234,7 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 	if g.Outcome != "" && g.Number != s.Systems.At(g.System).Generation { // the newest one also shows later trouble
 		e.Outcome, e.Continued = string(g.Outcome), false
 	}
-	e.Why = addSystemFlagToCommands(s, g.System, e.Why) // not reworded: programs read the same history after an upgrade
-	if shown := Labels(s, g.System).In(e.Why); shown != e.Why {
+	if shown := Prepare(s, g.System, e.Why); shown != e.Why { // Why is as it is stored, so that programs read the same history after an upgrade
 		e.ShownWhy = shown
 	}
 	return e

@@ -13,10 +13,11 @@ import (
 
 // AddVolumes lists the named volumes of a Compose project that are deployed or still have data.
 func AddVolumes(status *api.Status, s *state.State) {
+	labels := label.Set{Services: status.Labels}
 	users := map[string][]string{}
 	for r := range s.SystemRefs(status.System) {
 		for _, on := range r.DependsOn {
-			if other := query.DependencyService(on, s.Specs.Ref(on)); !r.Obsolete && status.Labels[r.Service] == "" {
+			if other := query.DependencyService(on, s.Specs.Ref(on)); !r.Obsolete && !labels.IsStorage(r.Service) {
 				users[other] = append(users[other], r.Service)
 			}
 		}

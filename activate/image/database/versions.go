@@ -17,7 +17,7 @@ func (s Server) CheckData(files Files) error {
 		return nil
 	}
 	return fmt.Errorf("the service's image cannot open its data: %s. Keep the image that wrote the data, or load a dump of the data into a new volume. "+
-		`If the image converts the data itself, write database = "none" (in a Compose file, x-isonomia: {database: none})`, why)
+		"If the image converts the data itself, set the service's database to none (in a Compose file, x-isonomia: {database: none})", why)
 }
 
 // majorMinorVersion is the first two numbers of a version. The zero value is unknown.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -131,8 +132,8 @@ func (diskAssumedToHaveData) HasData(state.Bind, string, []string) bool { return
 
 func (diskAssumedToHaveData) IsNew(state.Bind) bool { return false }
 
-// Describe explains to the user which data a deployment would hide from a service, and how to change the model to avoid that.
-func (o Orphan) Describe(service string) (problem, wayOut string) {
+// Describe explains to the user which data a deployment would hide from a service, and what to change to avoid that.
+func (o Orphan) Describe(service string, isCompose bool) (problem, wayOut string) {
 	v := o.Volume
 	problem = fmt.Sprintf("%s has data in its volume at %s, which the service would no longer see", service, v.At)
 	if o.Obstacle != "" {
@@ -142,15 +143,12 @@ func (o Orphan) Describe(service string) (problem, wayOut string) {
 		return problem, fmt.Sprintf("leave the mount and its directory in volumes_below as they were. A host path has none of the volume's changes, "+
 			"unless you stop %s, take a snapshot, and unpack the archive from isonomia snapshots export %s there", service, v.Shared)
 	}
-	wayOut = fmt.Sprintf("give %s the block volume %q { path = %q }", service, v.Own, v.At)
+	wayOut = suggest.InLanguage(isCompose, fmt.Sprintf("give %s an anonymous volume at %s", service, v.At), fmt.Sprintf("give %s the block volume %q { path = %q }", service, v.Own, v.At))
 	if v.Shared != "" {
-		wayOut = fmt.Sprintf("let %s mount the volume %s", service, v.Shared)
+		wayOut = fmt.Sprintf("let %s %s %s", service, suggest.InLanguage(isCompose, "keep the", "mount the volume"), v.Shared)
 	}
-	if inCompose, isNamedSo := strings.CutPrefix(v.Shared, "volume-"); isNamedSo {
-		wayOut += " (in a Compose file: " + inCompose + ")"
-	}
-	if strings.HasPrefix(v.Shared, "file-") || strings.HasPrefix(v.Shared, "dir-") {
-		wayOut += " (in a Compose file: the same local path as before, without :ro and on one node)"
+	if isCompose && (strings.HasPrefix(v.Shared, "file-") || strings.HasPrefix(v.Shared, "dir-")) {
+		wayOut += " (the same local path as before, without :ro and on one node)"
 		if o.Cover == "" {
 			return problem, wayOut
 		}

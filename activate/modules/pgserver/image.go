@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 )
 
 // serverImage is a container image that provides a server's programs. They run as the service's user in the node's network, like installed programs.
@@ -108,7 +109,8 @@ func (s Server) checkImage() error {
 	}
 	for _, declared := range s.In.Spec.Launch.OwnPorts() {
 		if strconv.Itoa(declared) != s.image.port {
-			return fmt.Errorf("PostgreSQL listens on port %s, not on %d: list PostgreSQL's port in expose, or, in an HCL model, set the port's attribute \"to\"", s.image.port, declared)
+			return fmt.Errorf("PostgreSQL listens on port %s, not on %d: %s", s.image.port, declared,
+				suggest.InLanguage(s.In.Spec.OfCompose, "list PostgreSQL's port in expose", `set the port's attribute "to"`))
 		}
 	}
 	for _, name := range []string{"archive_command", "archive_library", "primary_conninfo", "synchronous_standby_names"} {

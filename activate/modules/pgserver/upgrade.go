@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/modules/engine"
 	"github.com/isonomia-mesh/isonomia/activate/modules/pgserver/pglocal"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 )
 
 // settingsNeededForDump are passed to the old server during an upgrade, so that it can start. It may not know the model's other settings.
@@ -43,7 +44,8 @@ func (s Server) upgradeMajorVersion(ctx context.Context) error {
 		return err
 	}
 	if major > s.Major {
-		return fmt.Errorf("the data of %s is from PostgreSQL %d, which version %d cannot read: set version = %[2]d, or restore a snapshot from before the upgrade", s.In.Service, major, s.Major)
+		return fmt.Errorf("the data of %s is from PostgreSQL %d, which version %d cannot read: %s%[2]d, or restore a snapshot from before the upgrade",
+			s.In.Service, major, s.Major, suggest.InLanguage(s.In.Spec.OfCompose, "use an image of PostgreSQL ", "set version = "))
 	}
 	return s.upgradeByDump(ctx, major)
 }

@@ -30,6 +30,18 @@ type Range struct {
 	Column    int    `json:"column,omitempty"`
 	EndColumn int    `json:"end_column,omitempty"` // the first column after it; not above Column means the rest of the line
 	Note      string `json:"note,omitempty"`       // what is there; only in Related
+	Text      string `json:"text,omitempty"`       // the line; see Quoting
+}
+
+// maxQuotedBytes bounds the line that a Range carries. A generated model may be one line of megabytes.
+const maxQuotedBytes = 4000
+
+// Quoting returns the range with its line, so that it can be shown where the source is not known.
+func (r Range) Quoting(src state.Source) Range {
+	if line, _ := sourceLine(src.Files[r.File], r.Line); len(line) <= maxQuotedBytes {
+		r.Text = string(line)
+	}
+	return r
 }
 
 // String returns "FILE:LINE:COLUMN", which editors and terminals understand, or "" for the zero Range.
@@ -116,7 +128,9 @@ func (w *textWriter) diagnostic(d Diagnostic) {
 // snippet shows a line of the source and marks the range in it.
 func (w *textWriter) snippet(r Range, color string) {
 	line, ok := sourceLine(w.src.Files[r.File], r.Line)
-	if !ok {
+	if r.Text != "" {
+		line = []byte(r.Text)
+	} else if !ok {
 		return
 	}
 	line, skipped := around(line, r.Column)

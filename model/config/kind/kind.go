@@ -8,7 +8,7 @@ func StringHint(v cty.Value) string {
 	if IsList(v) {
 		return `Convert the list to one string, for example with join(",", ...).`
 	}
-	return `Use one attribute of the object, or convert the object to a string, for example with jsonencode(...).`
+	return `Use one of the values in the map, or write the map as a string.`
 }
 
 // Of returns the name of a value's type as users of the language know it.

@@ -58,7 +58,7 @@ func (p *Plan) ingressWarnings(s *state.State) (warnings []string) {
 			}
 		}
 		if len(in.Nodes) > 0 && !slices.ContainsFunc(in.Nodes, func(name string) bool { _, member := s.NodeByName(name); return member }) {
-			warn("no node serves the ingress %s, because its attribute nodes lists no member of the cluster", in.Name())
+			warn("no node serves the ingress %s, because its setting nodes lists no member of the cluster", in.Name())
 		}
 		if in.TLS.Mode == state.TLSOff && len(in.TrustedProxies) == 0 && in.HasPasswords() {
 			warn("the ingress %s asks for passwords without TLS, so the passwords can be read on the network", in.Name())

@@ -20,6 +20,7 @@ type Manifest struct {
 	Warnings  []string
 	Notes     []string
 	Digest    string
+	OfCompose bool // the model is the translation of a Compose project, so advice is in YAML
 	// Moved has the reason why a service leaves a node. MovedKey makes its keys.
 	Moved      map[string]string
 	Placements []Placement // only for the services whose placement the user asked to have explained

@@ -152,7 +152,7 @@ func Diff(s *state.State, system string, m Manifest) Plan {
 	p.ExplainPauses(s, nil)
 	p.Notes = slices.Concat(p.Notes, p.hostGatewayNotes(s), p.tooManyDataMovesNotes(wanted), p.idleSnapshotNotes(s, wanted), p.specialRightsNotes(s), p.databaseAdoptionNotes(s),
 		p.sharedNetworkNotes(s), p.relayedPortNotes(s, wanted), certs.IssuerNotes(s, p.System, p.Ingresses), p.leftFilesNotes(s, now, wanted))
-	p.Warnings = slices.Concat(p.Warnings, sqlRightsWarnings(s, wanted), p.unenforcedLimitWarnings(s), p.plaintextPasswordWarnings(), p.unclosablePortWarnings(s, wanted), p.ingressWarnings(s), p.missingStaticFilesWarnings(s, m), p.lostAuthServiceWarnings(s, m), p.reassignedPortWarnings(s))
+	p.Warnings = slices.Concat(p.Warnings, sqlRightsWarnings(s, wanted), p.unenforcedLimitWarnings(s), p.plaintextPasswordWarnings(m.OfCompose), p.unclosablePortWarnings(s, wanted), p.ingressWarnings(s), p.missingStaticFilesWarnings(s, m), p.lostAuthServiceWarnings(s, m), p.reassignedPortWarnings(s))
 	return p
 }
 
@@ -367,7 +367,7 @@ func (p *Plan) describeKnownFieldChanges(s *state.State, a, b state.InstanceSpec
 	}
 	for _, k := range query.ChangedKeys(x.Env, y.Env) {
 		if k == IndexVariable && a.PerNode != b.PerNode {
-			add("per_node changed")
+			add("the number of instances on each node changed")
 			continue
 		}
 		add("env %s changed", k)

@@ -74,7 +74,7 @@ func describeReplicaChanges(r *state.InstanceSpec, was, is state.StatePolicy) (r
 	case was.Managed:
 		reasons = append(reasons, fmt.Sprintf("replicas changed from %d to %d", was.Replicas, is.Replicas))
 	default:
-		reasons = append(reasons, fmt.Sprintf("replicas = %d", is.Replicas))
+		reasons = append(reasons, fmt.Sprintf("replicas set to %d", is.Replicas))
 	}
 	if is.Strict && !was.Strict {
 		reasons = append(reasons, "it becomes strict: "+WriteNoun(r.CustodyKey())+"s wait whenever there is no replica")

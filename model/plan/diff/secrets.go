@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -75,7 +76,7 @@ var (
 )
 
 // plaintextPasswordWarnings names environment variables of new instances that seem to hold a password, which every node could read.
-func (p *Plan) plaintextPasswordWarnings() (warnings []string) {
+func (p *Plan) plaintextPasswordWarnings(isCompose bool) (warnings []string) {
 	told := map[string]bool{}
 	for _, r := range p.Added {
 		for _, name := range state.SortedKeys(r.Spec.Env) {
@@ -86,8 +87,8 @@ func (p *Plan) plaintextPasswordWarnings() (warnings []string) {
 			}
 			told[key] = true
 			secret := strings.ToLower(strings.ReplaceAll(name, "_", "-"))
-			warnings = append(warnings, fmt.Sprintf("the variable %s of %s looks like a password, and every node of the cluster can read it: better isonomia secret set %s, and secret.%s in the model",
-				name, r.Service, secret, secret))
+			warnings = append(warnings, fmt.Sprintf("the variable %s of %s looks like a password, and every node of the cluster can read it: %s", name, r.Service,
+				suggest.InLanguage(isCompose, "move the value to .env, where it is treated as a secret", fmt.Sprintf("better isonomia secret set %s, and secret.%[1]s in the model", secret))))
 		}
 	}
 	return warnings

@@ -65,7 +65,7 @@ const RootAccount = "root"
 const (
 	modeHostNetwork = "host_network"
 	modePrivileged  = "privileged"
-	modeNoSeccomp   = "seccomp = false"
+	modeNoSeccomp   = "seccomp turned off"
 )
 
 var externalServerSettings = map[string]struct{ account, socket types.Setting }{

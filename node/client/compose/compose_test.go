@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api/message"
 	"github.com/isonomia-mesh/isonomia/node/client/hcltext"
 )
 
@@ -260,7 +261,12 @@ func TestWhatNeedsNoActionIsNoWarning(t *testing.T) {
 func TestErrorsOfNodesQuoteTheYAML(t *testing.T) {
 	t.Parallel()
 	m := load(t, web+"    ports:\n    - 80:80", nil).Translate(nil)
-	got := m.Relocate(config.Diagnostics{config.Problem(m.Config.Service("web").Ports[0].Range, "taken", "")}.Text(m.Source, 0, false))
+	e := message.InvalidModel(config.Diagnostics{config.Problem(m.Config.Service("web").Ports[0].Range, "taken", "")}, m.Source, true)
+	if e.Diagnostics[0] != "error: taken\n" || e.Message != "taken" {
+		t.Errorf("a client without the Compose file is shown %q and %q", e.Message, e.Diagnostics)
+	}
+	e.Problems[0] = m.Relocate(e.Problems[0])
+	got := message.PrepareError(e, strings.Clone, message.Plain).Diagnostics[0]
 	if !strings.Contains(got, "compose.yaml:5:7: error: taken\n    5 |     - 80:80\n") || strings.Contains(got, "p80") {
 		t.Error(got)
 	}

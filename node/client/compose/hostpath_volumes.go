@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
 // Each host path with data gets a volume with a fixed place. The volumes are derived from the containers of the finished model, because a partial
@@ -34,7 +35,7 @@ func hostPathVolumeName(name string) string {
 	if reversiblePathPattern().MatchString(name) {
 		return slug
 	}
-	return withHashSuffix(slug, name)
+	return label.WithHashSuffix(slug, name)
 }
 
 func hostPathOfBlock(service *element) string {

@@ -5,9 +5,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
-// volumeDisplayNames maps the model's name of each volume and mount to a display name based on the Compose file.
+// volumeDisplayNames maps the model's name of each volume and mount, and of each service whose name had to change, to its name in the Compose file.
 func (t *translator) volumeDisplayNames() map[string]string {
 	labels := map[string]string{}
+	for _, s := range t.services {
+		if s.name != s.Name {
+			labels[s.name] = s.Name
+		}
+	}
 	for name, s := range t.stores {
 		switch {
 		case volumes.IsAnonymousName(name):

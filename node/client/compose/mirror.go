@@ -7,7 +7,6 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/isonomia-mesh/isonomia/internal/startup"
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
@@ -105,11 +104,4 @@ func (t *translator) warnOfUnusedMirror() {
 			inVain(extension, hasReplicas, "mirror has no effect on the volume %s", name)
 		}
 	}
-}
-
-var hclBoolAttributePattern = startup.LazyRegexp(`\b(mirror|strict|managed) = (true|false)\b`)
-
-// hclBooleansToYAML rewrites a state block's boolean attributes in a message from HCL (mirror = true) to YAML (mirror: true).
-func hclBooleansToYAML(text string) string {
-	return hclBoolAttributePattern().ReplaceAllString(text, "$1: $2")
 }

@@ -61,7 +61,7 @@ func (s *service) avoidsNodeOf(other *service) bool {
 // hasFilesToShare is false for a file that is missing here, and of which the cluster has no volume. Its mounts stay as they are deployed.
 func (t *translator) hasFilesToShare(file string) bool {
 	return !t.isMissing(file) || t.project.deployed.hasVolume(t.storageServiceName(fileVolumePrefix, file)) ||
-		t.project.deployed.hasVolume(withHashSuffix(t.storageServiceName(fileVolumePrefix, file), label.Mount(t.displayPath(file))))
+		t.project.deployed.hasVolume(label.WithHashSuffix(t.storageServiceName(fileVolumePrefix, file), label.Mount(t.displayPath(file))))
 }
 
 // isMissing reports whether this machine cannot tell what a path of the project contains.
@@ -145,7 +145,7 @@ func (t *translator) mountLocalFiles(at keyPath, source, target string) *storage
 	}
 	name := t.storageServiceName(filesPackagePrefix, source)
 	if owner := t.nameOwners[name]; owner != "" && owner != shown {
-		name = withHashSuffix(name, shown)
+		name = label.WithHashSuffix(name, shown)
 	}
 	files := t.addStorageService(shown, &storageService{at: at, name: name, path: source})
 	inside := "${package." + files.name + "}"

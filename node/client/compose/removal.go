@@ -109,21 +109,23 @@ func (r *remover) readHistory() error {
 	return nil
 }
 
-// resolveNames sorts the names on the command line into containers, and volumes or mounts. A bare name never means a volume, because repeating
-// "down -v db" must not delete the volume db.
+// resolveNames sorts the names on the command line into containers, and volumes or mounts. A bare name means a volume only with --volumes,
+// and if no kept deployment has a service of that name, because repeating "down -v db" must not delete the volume db.
 func (r *remover) resolveNames() (containers, stores []string, _ error) {
+	labels := label.Set{Compose: true, Services: r.labels}
+	isService := func(name string) bool {
+		knowsHistory := r.Volumes && !r.OnlyAnonymous
+		return !knowsHistory || r.known[name] != nil || r.Files != nil && r.Files.declaresService(name)
+	}
 	for _, typed := range r.Named {
-		name := toValidModelName(typed)
-		if strings.HasPrefix(typed, ".") || strings.HasPrefix(typed, "/") {
-			name = label.Set{Services: r.labels}.Find(typed)
-		}
+		name := labels.Resolve(typed, isService)
 		switch s := r.known[name]; {
 		case s != nil && s.HasImage() || r.Files != nil && r.Files.declaresService(name):
 			containers = append(containers, name)
 		case s != nil && s.HostPath != "":
 			return nil, nil, &api.Error{Code: api.CodeUsage, Where: typed, Message: "down never removes or deletes the host path " + s.HostPath,
 				Hint: "Delete the files on the node yourself. To take the path out of backups, use x-isonomia: {host_paths: {" + s.HostPath + ": skip}}."}
-		case s != nil || r.labels[name] != "" || slices.Contains(r.allVolumes(), name):
+		case s != nil || labels.IsStorage(name) || slices.Contains(r.allVolumes(), name):
 			stores = append(stores, name)
 		default:
 			return nil, nil, &api.Error{Code: api.CodeNotFound, Where: typed, Message: "the project has no service, volume or mount " + typed,

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/startup"
 	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 const maxDiagnostics = 1000
@@ -192,11 +192,17 @@ func (p *Project) guessErrorPosition(err error, text string) config.Range {
 	}), p.docs.sourcePosition(nil))
 }
 
-var (
-	modelPositionPattern = startup.LazyRegexp(regexp.QuoteMeta(ModelFile) + `:(\d+)(:\d+)?`)
-	quotedLinePattern    = startup.LazyRegexp(`^ *(\d*) \|`)
-	secretAdvicePattern  = startup.LazyRegexp(`better \w+ secret set [^,]+, and secret\.\S+ in the model`)
-)
+var hclAttributePattern = startup.LazyRegexp(`"(?:[^"\\]|\\.)*"|\w = `)
+
+// withYAMLAttributes rewrites NAME = VALUE in a message of the model's parser to NAME: VALUE. It leaves quoted texts alone.
+func withYAMLAttributes(text string) string {
+	return hclAttributePattern().ReplaceAllStringFunc(text, func(match string) string {
+		if name, isAttribute := strings.CutSuffix(match, " = "); isAttribute {
+			return name + ": "
+		}
+		return match
+	})
+}
 
 func (m *Model) yamlPosition(line int) config.Range {
 	if line < 1 || line > len(m.origins) {
@@ -205,26 +211,19 @@ func (m *Model) yamlPosition(line int) config.Range {
 	return m.project.docs.sourcePosition(m.origins[line-1])
 }
 
-// Relocate rewrites a message about the generated model, so that its positions and quoted lines refer to the Compose file.
-func (m *Model) Relocate(text string) string {
-	var out strings.Builder
-	var at config.Range
-	for line := range strings.Lines(secretAdvicePattern().ReplaceAllString(text, "move the value to .env, where it is treated as a secret")) {
-		if quoted := quotedLinePattern().FindStringSubmatch(line); quoted != nil && at.File != "" {
-			if quoted[1] != "" {
-				_, snippet, _ := strings.Cut(config.Diagnostics{{Subject: at}}.Text(m.project.Source, 0, false), "\n")
-				out.WriteString(snippet)
-			}
-			continue
-		}
-		out.WriteString(modelPositionPattern().ReplaceAllStringFunc(line, func(position string) string {
-			found := modelPositionPattern().FindStringSubmatch(position)
-			number, _ := strconv.Atoi(found[1])
-			if at = m.yamlPosition(number); found[2] != "" {
-				return at.String()
-			}
-			return fmt.Sprintf("%s:%d", at.File, at.Line)
-		}))
+// Relocate returns a node's diagnostic about the generated model with its positions in the Compose file.
+func (m *Model) Relocate(d api.Diagnostic) api.Diagnostic {
+	if !d.Generated {
+		return d
 	}
-	return out.String()
+	inYAML := func(p api.Position) api.Position {
+		at := m.yamlPosition(p.Line).Quoting(m.project.Source)
+		at.Note = p.Note
+		return api.Position(at)
+	}
+	d.Generated, d.At, d.Related = false, inYAML(d.At), slices.Clone(d.Related)
+	for i, related := range d.Related {
+		d.Related[i] = inYAML(related)
+	}
+	return d
 }

@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/client/hcltext"
 )
 
@@ -71,7 +72,7 @@ func sealedTextName(parts ...string) string {
 		return name
 	}
 	valid := invalidSecretCharPattern().ReplaceAllString(name, "-")
-	return withHashSuffix(valid[:min(len(valid), state.MaxNameLength-hashAndNumberBytes)], name)
+	return label.WithHashSuffix(valid[:min(len(valid), state.MaxNameLength-hashAndNumberBytes)], name)
 }
 
 // DescribeSecret returns how a message names a secret of a project.

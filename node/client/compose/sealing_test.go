@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
 func TestModelHasNoValue(t *testing.T) {
@@ -90,7 +91,7 @@ func TestLargeProjectFitsIntoTheCluster(t *testing.T) {
 	for i := range services {
 		yaml += fmt.Sprintf("  s%d: {image: x, env_file: s%[1]d.env}\n", i)
 		for j := range variables {
-			more[fmt.Sprintf("s%d.env", i)] += fmt.Sprintf("VARIABLE_%d=%s\n", j, withHashSuffix("value", fmt.Sprint(i, j)))
+			more[fmt.Sprintf("s%d.env", i)] += fmt.Sprintf("VARIABLE_%d=%s\n", j, label.WithHashSuffix("value", fmt.Sprint(i, j)))
 		}
 	}
 	p := load(t, yaml, more)

@@ -166,12 +166,12 @@ var volumeLabelPattern = startup.LazyRegexp(`^\w[\w.%-]{0,199}$`)
 
 // writeVolumeMount writes a block that mounts the shared volume named by from or, if from is nil, a directory of the service's own data.
 func (t *translator) writeVolumeMount(s *service, m mount, from *storageService, subpath string) {
-	label := image.VolumeDir(m.Target) // use the same name as for an image's VOLUME, so that the data is kept if the image declares this path
-	if !volumeLabelPattern().MatchString(label) {
-		label = withHashSuffix(toValidModelName(m.Target), m.Target)
+	name := image.VolumeDir(m.Target) // use the same name as for an image's VOLUME, so that the data is kept if the image declares this path
+	if !volumeLabelPattern().MatchString(name) {
+		name = label.WithHashSuffix(toValidModelName(m.Target), m.Target)
 	}
 	options := cmp.Or(m.Volume, &types.ServiceVolumeVolume{})
-	t.writeBlock(m.at, "volume", label, func() {
+	t.writeBlock(m.at, "volume", name, func() {
 		if t.writeAttribute(m.at, "path", m.Target); from != nil {
 			from.policy = append(from.policy, s.extension)
 			s.sharesVolume = true
@@ -186,7 +186,7 @@ func (t *translator) writeVolumeMount(s *service, m mount, from *storageService,
 		if t.writeAttributeIfNonZero(m.at, "read_only", m.ReadOnly); options.NoCopy || m.Type == types.VolumeTypeBind {
 			t.writeAttribute(m.at, "seed", false)
 		}
-		if revision := t.project.deployed.service(s.name).block("volume", label).child("revision"); revision != nil { // see Model.Revise
+		if revision := t.project.deployed.service(s.name).block("volume", name).child("revision"); revision != nil { // see Model.Revise
 			t.writeAttribute(m.at, "revision", revision.value)
 		}
 	})

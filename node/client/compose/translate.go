@@ -2,7 +2,6 @@ package compose
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/client/hcltext"
 )
 
@@ -190,10 +191,12 @@ func (t *translator) parseModel() {
 	text, t.origins = t.tree.format()
 	t.Source = state.Source{Files: map[string][]byte{ModelFile: text}, Labels: t.volumeDisplayNames()}
 	parsed, diags := config.ParseKnown(t.Source)
+	reader := message.Reader{Labels: label.Set{Compose: true, Services: t.Source.Labels}}
 	for _, d := range diags {
 		d.Subject = t.yamlPosition(d.Subject.Line)
-		d.Summary = hclBooleansToYAML(d.Summary)
-		d.Hint = hclBooleansToYAML(d.Hint)
+		for _, text := range []*string{&d.Summary, &d.Detail, &d.Hint} {
+			*text = reader.Prepare(withYAMLAttributes(*text))
+		}
 		for i, related := range d.Related {
 			d.Related[i] = t.yamlPosition(related.Line)
 			d.Related[i].Note = related.Note
@@ -219,16 +222,7 @@ func (m *Model) Text() string {
 	return "# To deploy this model instead of the Compose file, save it beside the Compose file, and:\n# - " + strings.Join(steps, "\n# - ") + "\n\n" + string(m.Source.Files[ModelFile])
 }
 
-var invalidNameCharPattern = startup.LazyRegexp(`[^a-z0-9]`)
-
-// toValidModelName converts a Compose name to a valid model name. It must depend only on its argument, because volumes' data is looked up by that name.
-func toValidModelName(name string) string {
-	out := strings.Trim(invalidNameCharPattern().ReplaceAllString(strings.ToLower(name), "-"), "-")
-	if out == "" || len(out) > state.MaxNameLength {
-		return withHashSuffix(out, name)
-	}
-	return out
-}
+func toValidModelName(name string) string { return label.ModelName(name) }
 
 // ServiceName returns the name that a service of a Compose file has in the cluster.
 func ServiceName(written string) string { return toValidModelName(written) }
@@ -244,11 +238,6 @@ func ServiceNames(written []string) (names []string) {
 // SystemName returns the name of the system that a Compose project with the given name deploys.
 func SystemName(project string) string {
 	return toValidModelName(cmp.Or(loader.NormalizeProjectName(project), "default"))
-}
-
-func withHashSuffix(name, of string) string {
-	suffix := fmt.Sprintf("-%.4x", sha256.Sum256([]byte(of)))
-	return strings.TrimPrefix(name[:min(len(name), state.MaxNameLength-len(suffix))]+suffix, "-")
 }
 
 // reserveServiceName assigns a service name in the model to owner, and reports an error if another owner already has it.

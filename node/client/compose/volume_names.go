@@ -26,11 +26,13 @@ func (t *translator) nameVolumes() {
 	t.volumeNames = map[string]string{}
 	claims := t.volumeNameClaims()
 	for _, name := range state.SortedKeys(claims) {
-		rivals := slices.DeleteFunc(slices.Clone(claims[name]), func(c *volumeNameClaim) bool { return t.project.deployed.hasVolume(withHashSuffix(name, c.label)) })
+		rivals := slices.DeleteFunc(slices.Clone(claims[name]), func(c *volumeNameClaim) bool {
+			return t.project.deployed.hasVolume(label.WithHashSuffix(name, c.label))
+		})
 		owner := t.volumeGettingUnsuffixedName(name, rivals)
 		for _, c := range claims[name] {
 			if t.volumeNames[c.label] = name; c.label != owner {
-				t.volumeNames[c.label] = withHashSuffix(name, c.label)
+				t.volumeNames[c.label] = label.WithHashSuffix(name, c.label)
 			}
 		}
 	}

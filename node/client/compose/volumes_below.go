@@ -141,7 +141,7 @@ func (h FormerHostPath) volumeName() string {
 	if h.IsFile {
 		prefix = volumes.FormerHostFilePrefix
 	}
-	return withHashSuffix(toValidModelName(prefix+path.Base(h.Path)), h.Path)
+	return label.WithHashSuffix(toValidModelName(prefix+path.Base(h.Path)), h.Path)
 }
 
 // tryMountFormerHostPath writes the mount as that of a volume if volumes_below applies to it, and reports whether it does.

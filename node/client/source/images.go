@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -24,7 +25,8 @@ func ImageSystem(svc *config.Service, pkg config.Package, members []api.Member) 
 		return all[0], nil
 	}
 	return "", &api.Error{Code: api.CodeInvalidModel, Where: config.Line(pkg.Range), Message: fmt.Sprintf("image of service %q: the nodes have different platforms: %s", svc.Name, strings.Join(all, ", ")),
-		Hint: fmt.Sprintf("Write image = { %q = %q }, with an entry for each platform on which the service may run.", all[0], pkg.Location)}
+		Hint: suggest.InLanguage(pkg.Range.Filename == api.ComposeModelFile, "Give the service a platform, such as platform: "+all[0]+".",
+			fmt.Sprintf("Write image = { %q = %q }, with an entry for each platform on which the service may run.", all[0], pkg.Location))}
 }
 
 // ImageNotes returns warnings about volumes and ports that an image declares and its service does not configure.

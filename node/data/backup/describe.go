@@ -140,10 +140,10 @@ func describeBackup(remote string, b Backup, damage error) api.Backup {
 // backupCoverageWarnings returns the warnings shown when a remote becomes writable: which services get no backups, or will be restarted for them.
 func backupCoverageWarnings(s *state.State) (warnings []string) {
 	const (
-		restarted = "a daily snapshot will restart %s. With state { freeze = true } a service is only paused; offsite = false excludes it from backups"
-		unmanaged = "not backed up, because they declare no data to manage: %s. If one of these services stores data, give it a state block"
-		optedOut  = "not backed up, because of offsite = false: %s"
-		carried   = "these databases are backed up with their server, despite offsite = false: %s"
+		restarted = "a daily snapshot will restart %s. With the setting freeze, a service is only paused; turning offsite off excludes it from backups"
+		unmanaged = "not backed up, because they declare no data to manage: %s. If one of these services stores data, give it a volume, or declare its state"
+		optedOut  = "not backed up, because offsite is turned off: %s"
+		carried   = "these databases are backed up with their server, although offsite is turned off: %s"
 	)
 	services := map[string][]string{}
 	for _, r := range s.Instances.Refs("") {

@@ -191,7 +191,7 @@ func (n *Runner) snapshotForBackup(ctx context.Context, s *state.State, inst sta
 		return out
 	}
 	if inst.Rests() && !state.ServerIsUp(s, inst) {
-		out.Failure, out.Hint = "no new snapshot: the server that has this database is not running", view.Hinted(s, inst.System, "isonomia start "+inst.Service)
+		out.Failure, out.Hint = "no new snapshot: the server that has this database is not running", view.Prepare(s, inst.System, "isonomia start "+inst.Service)
 		return out
 	}
 	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: snapshotReasonBackup}
@@ -204,7 +204,7 @@ func (n *Runner) snapshotForBackup(ctx context.Context, s *state.State, inst sta
 		return err
 	})
 	if err != nil {
-		out.Failure, out.Hint = "no new snapshot: "+cluster.AsError(err).Message, view.Hinted(s, inst.System, cmp.Or(cluster.AsError(err).Hint, "isonomia snapshot "+inst.Service))
+		out.Failure, out.Hint = "no new snapshot: "+cluster.AsError(err).Message, view.Prepare(s, inst.System, cmp.Or(cluster.AsError(err).Hint, "isonomia snapshot "+inst.Service))
 		return out
 	}
 	out.Summary = snapshotSummary(taken.Generation, taken.New)
@@ -275,7 +275,7 @@ func (n *Runner) snapshotUndeployedForBackup(ctx context.Context, s *state.State
 		if snap, err := n.finalSnapshot(ctx, s, component); err != nil {
 			out.Failure, out.Hint = "no snapshot of this undeployed data: "+cluster.AsError(err).Message, cluster.AsError(err).Hint
 			if system, service, _ := state.SplitCustodyKey(component); out.Hint == "" && s.PolicyOf(component).HostPath != "" {
-				out.Hint = view.Hinted(s, system, "If you no longer need backups of this host path: isonomia gc --service "+service)
+				out.Hint = view.Prepare(s, system, "If you no longer need backups of this host path: isonomia gc --service "+service)
 			}
 		} else {
 			out.Summary = fmt.Sprintf("snapshot %d, not deployed", snap.Generation)

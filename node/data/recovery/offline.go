@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
+	"github.com/isonomia-mesh/isonomia/node/view"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -41,17 +42,20 @@ func (o *Offline) Contents() api.BackupContents {
 	for _, snap := range o.src.backup.Snapshots {
 		described := describeSnapshot(snap)
 		described.HostPath = o.src.state.PolicyOf(snap.CustodyKey()).HostPath
+		described.Name = view.Labels(o.src.state, snap.System).Name(snap.Service)
 		out.Snapshots = append(out.Snapshots, described)
 	}
 	return out
 }
 
-// Find returns the given snapshot generation of SERVICE or SERVICE/TYPE; generation 0 selects the newest that is not bad. system may be empty if only
+// Find returns the given snapshot of SERVICE or SERVICE/TYPE; number 0 selects the newest that is not bad. system may be empty if only
 // one system has that service.
-func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpSnapshot, error) {
+func (o *Offline) Find(system, typed string, generation uint64) (api.BackedUpSnapshot, error) {
 	var components, all []string
 	for _, x := range o.src.backup.Snapshots {
-		all = append(all, x.Service+" in system "+x.System)
+		labels := view.Labels(o.src.state, x.System)
+		service := labels.ResolveData(typed, func(name string) bool { return len(o.src.state.ServiceInstances(x.System, name)) > 0 })
+		all = append(all, labels.Name(x.Service)+" in system "+x.System)
 		if cmp.Or(system, x.System) != x.System {
 			continue
 		}
@@ -64,11 +68,13 @@ func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpS
 	where := "backup " + o.src.backup.ID
 	switch components = slices.Compact(components); len(components) {
 	case 0:
-		return api.BackedUpSnapshot{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s has no data of %s", where, service),
+		return api.BackedUpSnapshot{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s has no data of %s", where, typed),
 			Hint: fmt.Sprintf("It has %.500s.", cmp.Or(strings.Join(slices.Compact(all), ", "), "no snapshots"))}
 	case 1:
 		snap, err := pickSnapshot(o.src.backup.Snapshots, components[0], generation, where)
-		return describeSnapshot(snap), err
+		found := describeSnapshot(snap)
+		found.Name = view.Labels(o.src.state, snap.System).Name(snap.Service)
+		return found, err
 	}
 	return api.BackedUpSnapshot{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%s has %s", where, strings.Join(components, " and ")),
 		Hint: "Specify which service you mean, with --system or as SERVICE/TYPE."}

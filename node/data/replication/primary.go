@@ -188,7 +188,7 @@ func (p *primaryLoop) resetAlteredSettings(ctx context.Context, s *state.State, 
 		err = server.ResetAltered()
 	}
 	if err == nil {
-		p.emitEvent(api.EventReplica, p.component, "%s was emptied: put PostgreSQL settings into the model instead", file)
+		p.emitEvent(api.EventReplica, p.component, "%s was emptied: put PostgreSQL's settings into the service's definition instead", file)
 	}
 	return err
 }

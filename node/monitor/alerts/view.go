@@ -17,7 +17,7 @@ const notificationVersion = 1
 func toAPIAlert(s *state.State, a state.Alert) api.Alert {
 	out := api.Alert{ID: a.ID, Status: api.AlertResolved, Subject: a.Subject, Resolved: a.Resolved.UTC(), Flapping: health.Flapping(a),
 		Code: a.Code, Severity: a.Severity, System: a.System, Service: a.Service, Node: a.Node, Since: a.Started.UTC(),
-		Message: view.Hinted(s, a.System, a.Message), Hint: view.Hinted(s, a.System, a.Hint)}
+		Message: view.Prepare(s, a.System, a.Message), Hint: view.Prepare(s, a.System, a.Hint)}
 	if a.Firing() {
 		out.Status = api.AlertFiring
 	}
@@ -50,7 +50,7 @@ func newProblemCheckResult(s *state.State, problems []health.Problem) problemChe
 func (l problemCheckResult) toAPIAlertForUser(s *state.State, a state.Alert, visible func(system string) bool) api.Alert {
 	shown := toAPIAlert(s, a)
 	if system := l.hintSystems[a.Node]; health.Code(a.Code) == health.NodeDown && system != "" && visible(system) {
-		shown.Hint = view.Hinted(s, system, a.Hint)
+		shown.Hint = view.Prepare(s, system, a.Hint)
 	}
 	return shown
 }

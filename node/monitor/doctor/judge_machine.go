@@ -42,9 +42,9 @@ var optionalKernelFeatures = []struct {
 		"sudo apt-get install apparmor  # needs AppArmor 3.0; then restart the affected services", ""},
 	{CodeBPF, "the kernel can route connections to services with BPF", "BPF programs cannot be loaded", "The keeper process relays connections instead of the kernel. Relaying is slower, and services do not see their clients' addresses.",
 		"uname -r  # needs Linux 5.9; a container needs CAP_BPF and CAP_NET_ADMIN", remedyRunAsRoot},
-	{CodeCgroups, "processes can be started in a cgroup v2", "cgroup v2 cannot be used", "A process that detaches can outlive its service, and services with `to` in a port block do not start.",
+	{CodeCgroups, "processes can be started in a cgroup v2", "cgroup v2 cannot be used", "A process that detaches can outlive its service, and services with mapped ports do not start.",
 		"grep cgroup2 /proc/mounts; cat /sys/fs/cgroup/cgroup.type  # needs Linux 5.14, and a mount that is rw and not threaded; if there is no cgroup2 mount, boot with systemd.unified_cgroup_hierarchy=1", remedyDelegateCgroup},
-	{CodePortMap, "fixed ports of programs can be mapped", "ports cannot be mapped", "Services with `to` in a port block do not start.",
+	{CodePortMap, "fixed ports of programs can be mapped", "ports cannot be mapped", "Services with mapped ports do not start.",
 		"uname -r  # needs Linux 5.8; a container needs CAP_BPF and CAP_NET_ADMIN", ""},
 	{CodeClosedPorts, "services can reach each other by name, and ports can be closed to outside machines", "ports cannot be closed to machines outside the cluster", "Other machines can reach every service port on this node. The node's services cannot reach other services by name, and their connections are not encrypted.",
 		"uname -r  # needs Linux 5.14 and cgroup v2; a container needs CAP_SYS_ADMIN and CAP_NET_ADMIN", remedyRunAsRoot},
@@ -59,7 +59,7 @@ func (j *checker) checkMachine(m Machine) {
 	if m.Root {
 		j.addFindingf(CodeUser, OK, "running as root, so each service gets its own user")
 	} else {
-		j.addFindingf(CodeUser, Warning, "not running as root").setEffectAndRemedy("Services can read each other's files and the node's key. Container images and `to` in a port block do not work.", remedyRunAsRoot)
+		j.addFindingf(CodeUser, Warning, "not running as root").setEffectAndRemedy("Services can read each other's files and the node's key. Container images and mapped ports do not work.", remedyRunAsRoot)
 	}
 	for _, f := range optionalKernelFeatures {
 		if !m.Root && f.forUsers != "" {
@@ -106,7 +106,7 @@ func (j *checker) checkContainers(c *Containers) {
 		j.addFindingf(CodeContainers, Note, "containers run with %s, because %v", c.Runtime, c.Err)
 	default:
 		j.addFindingf(CodeContainers, Warning, "no containers can be created: %v", c.Err).
-			setEffectAndRemedy(`Compose files and services with isolation = "container" do not run on this machine.`, c.suggestedFixCommand())
+			setEffectAndRemedy("Compose projects and other containers do not run on this machine.", c.suggestedFixCommand())
 	}
 }
 

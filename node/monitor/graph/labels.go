@@ -7,11 +7,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
 // Labelled rewrites the graph of a Compose project to use the names and terms of its Compose file. m is the graph's model.
-func Labelled(g api.Graph, m *config.Model, labels label.Set) api.Graph {
+func Labelled(g api.Graph, m *config.Model, reader message.Reader) api.Graph {
+	labels := reader.Labels
 	if !labels.Compose {
 		return g
 	}
@@ -26,7 +28,7 @@ func Labelled(g api.Graph, m *config.Model, labels label.Set) api.Graph {
 		}
 		for _, r := range s.Instances {
 			for j, reason := range r.Reasons {
-				r.Reasons[j] = labels.In(reason)
+				r.Reasons[j] = reader.Prepare(reason)
 			}
 		}
 	}

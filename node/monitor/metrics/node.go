@@ -48,9 +48,9 @@ func (n *Node) collectServices(c *collector) {
 	}
 	var (
 		cpu            = define("cpu_seconds_total", "CPU time used by all processes of the service.")
-		reservedCPU    = define("cpu_reserved_cores", "CPU cores reserved in the service's resources block.")
+		reservedCPU    = define("cpu_reserved_cores", "CPU cores that the service reserves.")
 		memory         = define("memory_bytes", "Anonymous and shared memory used by the service, excluding cached files.")
-		reservedMemory = define("memory_reserved_bytes", "Memory reserved in the service's resources block.")
+		reservedMemory = define("memory_reserved_bytes", "Memory that the service reserves.")
 		restarts       = define("restarts_total", "Number of times the node restarted the service's active instances. Updates are not counted.")
 		connections    = define("connections_total", "Number of connections to the service that have been closed.")
 		received       = define("received_bytes_total", "Bytes received from clients, counted when a connection closes.")

@@ -13,7 +13,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/monitor/machine"
 	"github.com/isonomia-mesh/isonomia/node/net/certificates"
@@ -100,10 +99,7 @@ func dnsAndFloatingIPFaults(s *state.State, system string, in state.Ingress) (fa
 		if p.Hint != "isonomia ingress" { // omit the hint "isonomia ingress", because the user is already running that command
 			p.Message += ". Next: " + p.Hint
 		}
-		if system != api.DefaultSystem {
-			p.Message = hint.ForSystem(system, p.Message)
-		}
-		faults = append(faults, p.Message)
+		faults = append(faults, view.Prepare(s, system, p.Message))
 	}
 	return faults
 }

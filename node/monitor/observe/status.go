@@ -38,7 +38,7 @@ func (n *Observer) Overview(ctx context.Context, s *state.State, systems []strin
 			st = st.Assessed()
 		}
 		st.Problems = slices.DeleteFunc(slices.Clone(out.Problems), func(p api.Problem) bool { return p.System != "" && p.System != system })
-		view.AddOutage(&st, health.OutageOf(s, system, problems))
+		view.AddOutage(&st, s, health.OutageOf(s, system, problems))
 		view.AddRemedies(&st, s, seen.Remedies[system])
 		view.AddVersions(&st, parsed.Model, s)
 		view.AddVolumes(&st, s)
@@ -104,7 +104,7 @@ func (n *Observer) status(s *state.State, system string, seen map[string]agent.O
 
 func (n *Observer) WatchEvent(ctx context.Context, s *state.State, system string, number uint64) api.WatchEvent {
 	in, ok := view.Watched(s, system, number)
-	ev := api.WatchEvent{Status: n.status(s, system, n.observeAll(ctx, s, view.Listed(s, system)), true), Outcome: string(in.Outcome), Why: view.Hinted(s, system, in.Reason),
+	ev := api.WatchEvent{Status: n.status(s, system, n.observeAll(ctx, s, view.Listed(s, system)), true), Outcome: string(in.Outcome), Why: view.Prepare(s, system, in.Reason),
 		Service: in.Failed.Service, Node: in.Failed.Node, Output: in.Failed.Output, Done: view.IsOver(s, system, number)}
 	if !ok && s.Systems.At(system).Intent < number {
 		ev.Outcome = string(state.Running) // this node has not seen it yet
@@ -113,7 +113,7 @@ func (n *Observer) WatchEvent(ctx context.Context, s *state.State, system string
 		ev.AwaitedNodes = state.AwaitedNodes(s, system)
 	}
 	if back, ok := timelines.WayBackOf(s, system, number); ok && len(back.Services) > 0 {
-		ev.WayBack = view.Labels(s, system).In(back.String())
+		ev.WayBack = view.Prepare(s, system, back.String())
 	}
 	if ev.Done { // the caller may connect to a shared port at once, on any node
 		ev.Status.NotAnswering = describeUnanswered(s, system, n.NotAnswering(ctx, s, system, s.Index))

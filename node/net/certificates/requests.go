@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/certs"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 const maxHooks = 32
@@ -27,7 +29,7 @@ func (m *Manager) Renew(ctx context.Context, host string, may func(system string
 		case !needed || !may(need.System):
 			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no ingress that you have access to serves HTTPS for %.260q", host), Hint: "See isonomia certificates."}
 		case need.Source == state.FromSecrets:
-			return nil, &api.Error{Code: api.CodeConflict, Message: "the certificate of " + host + " comes from secrets", Hint: "To replace the certificate, set the secrets: " + certificateFailureHint(need)}
+			return nil, &api.Error{Code: api.CodeConflict, Message: "the certificate of " + host + " comes from secrets", Hint: "To replace the certificate, set the secrets: " + view.Prepare(s, need.System, health.CertificateHint(need))}
 		case earliest.After(k.Now):
 			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the CA's rate limits allow no attempt for %s before %s", host, formatTime(earliest)),
 				Hint: "Certificates that are due for renewal are retried automatically."}

@@ -112,7 +112,7 @@ func checkDNSHook(h api.DNSHook, allowRoot bool) error {
 	case len(h.Command) == 0 || !filepath.IsAbs(h.Command[0]):
 		return errors.New("a DNS hook must begin with the absolute path of a program that is installed on all managers")
 	case slices.ContainsFunc(h.Env, func(name string) bool { return name == "" || strings.ContainsAny(name, "= \x00") }):
-		return errors.New("--env takes only the name of a variable: put its value in the model's dns_env")
+		return errors.New("--env takes only the name of a variable: put its value in the ingress's dns_env")
 	case slices.ContainsFunc(h.Systems, func(name string) bool { return !state.ValidSystem(name) }):
 		return fmt.Errorf("the list %.70q contains an invalid system name", h.Systems)
 	case h.Wait < 0 || h.Wait > maxHookWait:

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/hint"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 // List describes the certificates of the systems that the caller may see, sorted by host.
@@ -45,16 +45,9 @@ func describeCertificate(s *state.State, k certs.CertificateCase) api.Certificat
 		out.DNS = c.DNS.Fault + "; " + health.DNSAdvice(s, k.Need)
 	}
 	if out.Failure != "" || out.DNS != "" || out.State == api.CertificateExpired {
-		out.Hint = certificateFailureHint(k.Need)
+		out.Hint = view.Prepare(s, k.Need.System, health.CertificateHint(k.Need))
 	}
 	return out
-}
-
-func certificateFailureHint(need certs.CertificateNeed) string {
-	if need.System == api.DefaultSystem {
-		return health.CertificateHint(need)
-	}
-	return hint.ForSystem(need.System, health.CertificateHint(need))
 }
 
 // Root returns the root certificate of the cluster's local CA.

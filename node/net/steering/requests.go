@@ -131,7 +131,7 @@ func (m *Manager) Adopt(ctx context.Context, system, text string, confirmed bool
 		i := slices.IndexFunc(all, func(k serving.Kept) bool { return k.Host == out.Host && k.System == system })
 		if i < 0 {
 			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("system %.80s manages no DNS records for %.260q", system, text),
-				Hint: "The system's ingress needs a dns block. To see the hosts and their systems: isonomia ingress"}
+				Hint: "The system's ingress needs the setting dns. To see the hosts and their systems: isonomia ingress"}
 		}
 		records, known := s.DNSRecords.Get(out.Host)
 		if !known || records.Fault.Reason != "" {

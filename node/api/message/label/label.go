@@ -1,6 +1,6 @@
 // Package label maps internal service names back to the names in a project's Compose file. Translating that file gives volumes, mounts and ports
-// generated names, such as volume-db-data, files-localsettings-php and p80. State, JSON keys and suggested commands keep the generated names, because
-// they identify the data.
+// generated names, such as volume-db-data, files-localsettings-php and p80, and turns my_app into my-app. State and the fields of JSON keep the
+// generated names, because they identify the data.
 package label
 
 import (
@@ -26,7 +26,9 @@ func Port(number int) string { return "p" + strconv.Itoa(number) }
 // Set has the labels of one system. The zero value is that of a system with an HCL model, and changes nothing.
 type Set struct {
 	Compose  bool              // the system is a Compose project
-	Services map[string]string // the labels of volumes and mounts, by their service in the model
+	Services map[string]string // the labels of volumes and mounts, and of services whose names differ in the model, by their service in the model
+	// HasData reports whether a service has data of its own, so that its name cannot mean a volume. If it is nil, none has.
+	HasData func(service string) bool
 }
 
 // With returns the set with the labels of a newer deployment added.
@@ -39,14 +41,19 @@ func (s Set) With(newer Set) Set {
 		if name, isPath := strings.CutPrefix(label, HostPath("")); isPath && newer.Services[newer.Find(name)] == Volume(name) {
 			label = "former " + label // volumes_below has made a volume of the path, which the path now means
 		}
-		all[service] = label
+		if s.IsStorage(service) { // only data outlives its deployment
+			all[service] = label
+		}
 	}
 	maps.Copy(all, newer.Services)
-	return Set{Compose: true, Services: all}
+	return Set{Compose: true, Services: all, HasData: s.HasData}
 }
 
 // Of returns the label of a service, or else its name.
 func (s Set) Of(service string) string { return cmp.Or(s.Services[service], service) }
+
+// IsStorage reports whether a service is a volume, a mount or a host path. Only their labels have several words.
+func (s Set) IsStorage(service string) bool { return strings.Contains(s.Services[service], " ") }
 
 // MountedPath returns the path, relative to the Compose file, of the project's file or directory that a service holds.
 func (s Set) MountedPath(service string) (path string, ok bool) {
@@ -65,6 +72,9 @@ func (s Set) HostPathAround(typed string) (outer string) {
 
 // Find returns the internal service name of a volume or mount, given its name in the Compose file. It returns "" if there is none.
 func (s Set) Find(typed string) string {
+	if name, isExplicit := strings.CutPrefix(typed, explicitVolumePrefix); isExplicit && !strings.HasPrefix(name, "/") {
+		typed = Volume(name)
+	}
 	mount := path.Clean(typed)
 	if strings.HasPrefix(typed, "./") && mount != "." {
 		mount = "./" + mount
@@ -78,7 +88,7 @@ func (s Set) Find(typed string) string {
 	for _, want := range wanted {
 		found := ""
 		for service, label := range s.Services {
-			if label == want {
+			if label == want && s.IsStorage(service) {
 				found = max(found, service) // the same answer each time, and the volume for a file before the directory that it has replaced
 			}
 		}

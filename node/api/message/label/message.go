@@ -1,27 +1,37 @@
 package label
 
 import (
+	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
-// wordSeparators end a word. A path, a quoted name and NAME@3 stay single words, so they are never mistaken for a service's name.
+// wordSeparators end a word. A path stays a single word, so no part of it is mistaken for a service's name.
 const wordSeparators = " \n,;:()"
 
-// In returns a message with Compose names (labels) in place of generated ones. It looks up whole words, and leaves suggested commands alone.
+// In returns a message with Compose names (labels) in place of generated ones. It looks up whole words. A suggested command gets the names that it accepts.
 func (s Set) In(message string) string {
 	if !s.Compose {
 		return message
 	}
 	message, output, hasOutput := strings.Cut(message, quotedOutputPrefix)
-	var out, previous string
+	var out, previous, command string
 	inCommand := false
 	for message != "" {
 		word, separator, rest := nextWord(message)
-		inCommand = inCommand || word == "isonomia"
-		if inCommand || strings.HasPrefix(previous, "--") {
+		if word == "isonomia" {
+			inCommand, command = true, ""
+		} else if previous == "isonomia" {
+			command = word
+		}
+		switch {
+		case slices.Contains(beforeOtherNames, previous), strings.HasSuffix(out, explicitVolumePrefix):
 			out += word
-		} else {
+		case inCommand || strings.HasPrefix(previous, "--"):
+			out += s.argument(command, word)
+		default:
 			out = s.appendWord(out, previous, word)
 		}
 		out += separator
@@ -33,6 +43,30 @@ func (s Set) In(message string) string {
 		return out + quotedOutputPrefix + output
 	}
 	return out
+}
+
+// beforeOtherNames are the words that precede names of other things than services.
+var beforeOtherNames = []string{"system", "System", "project", "node", "remote", "secret", "--system", "--from-system", "--context", "--node", "--remote", "--to"}
+
+// dataCommands resolve their arguments with ResolveData.
+var dataCommands = []string{"snapshot", "snapshots", "restore", "drill", "backup", "promote"}
+
+// argument returns a word of a suggested command, such as volume-db@3, with the Compose name.
+func (s Set) argument(command, word string) string {
+	service, _, _ := strings.Cut(word, "@")
+	if !s.isGenerated(service) {
+		return word
+	}
+	name := s.ExplicitName(service)
+	if slices.Contains(dataCommands, command) {
+		name = s.Name(service)
+	}
+	return shellword.Quote(name) + word[len(service):]
+}
+
+// isGenerated reports whether a word is a name that the translation has made. The service Data leaves the word "data" alone.
+func (s Set) isGenerated(word string) bool {
+	return s.Services[word] != "" && strings.Contains(word, "-")
 }
 
 // quotedOutputPrefix precedes a program's quoted output at the end of a message.
@@ -54,14 +88,22 @@ func endsClause(separator string) bool {
 
 // appendWord adds a word or its label to a message whose last word is previous.
 func (s Set) appendWord(message, previous, word string) string {
-	if label := s.Services[word]; label != "" {
+	name, owner := strings.CutSuffix(word, "'s")
+	name, ending := strings.Trim(name, `"`), ""
+	if owner {
+		ending = "'s"
+	}
+	if s.IsStorage(name) && (word == name+ending || word == strconv.Quote(name)+ending) {
 		if previous == "volume" || previous == "package" || previous == "service" { // drop the preceding noun, because the label already begins with the right one
 			message = strings.TrimSuffix(message, previous+" ")
 		}
-		return message + label
+		return message + s.Of(name) + ending
+	}
+	if service, _, _ := strings.Cut(name, "@"); s.isGenerated(service) && (previous != "volume" || service != name) {
+		return message + strings.Replace(word, service, s.Name(service), 1)
 	}
 	if service, port, _ := strings.Cut(word, "."); s.ContainerPort(port) != 0 {
-		return message + service + ":" + strconv.Itoa(s.ContainerPort(port))
+		return message + s.Of(service) + ":" + strconv.Itoa(s.ContainerPort(port))
 	}
 	switch number := s.ContainerPort(word); {
 	case number != 0 && previous == "port":

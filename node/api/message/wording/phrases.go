@@ -6,7 +6,7 @@ var phraseRewordings = []struct{ stored, shown string }{
 	{"it has a state", "only one instance may use its data"},
 	{"its type works like that", "its type cannot run two instances at once"},
 	{"only one may run", "only one instance may run at a time"},
-	{"its update block says so", "its update block requires the old instance to stop first"},
+	{"its update block says so", "its update settings require the old instance to stop first"},
 	{"the one that runs has its port to itself", "the running instance cannot share its port"},
 
 	// Stored phrases, with their plain wording, for what an instance waits for.
@@ -97,7 +97,7 @@ var phraseRewordings = []struct{ stored, shown string }{
 	{"its disk fails", "the primary's disk is failing"},
 	{"the PostgreSQL server has lost the files of %s", "the PostgreSQL server has lost the files of database $1"},
 	{"%s on %s, which is to follow, is %s", "waiting for the new instance of $1 on $2, whose phase is $3"},
-	{"it does not get its port from self.port", "its port is not taken from self.port, so two instances cannot run at once"},
+	{"it does not get its port from self.port", "the program binds its port itself, so two instances cannot run at once"},
 	{"it is part of the newest generation", "the instance belongs to the current deployment, and must keep running"},
 	{"it has to prove itself", "the instance is new, and has not yet stayed healthy for long enough"},
 	{"its state is not in the store", "the service's data is not saved as a snapshot"},

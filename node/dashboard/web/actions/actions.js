@@ -1,7 +1,7 @@
 // The changes that the dashboard can make. An action yields a plan, and only that plan can be carried out.
 import { perform, post } from "../lib/api.js";
 import { bytes, command } from "../lib/format.js";
-import { serviceLabel } from "../lib/labels.js";
+import { serviceArgument, serviceLabel } from "../lib/labels.js";
 import { serviceLink } from "../lib/router.js";
 
 /** @typedef {{instances: number, checked: boolean}} Choices what the user has entered in the dialog; 0 is no valid number */
@@ -43,7 +43,7 @@ export const restart = (system, service) => ({
   icon: "rotate-cw",
   role: "deployer",
   system,
-  command: () => command(`restart ${service}`, system),
+  command: () => command(`restart ${serviceArgument(system, service)}`, system),
   plan: () =>
     generation(
       { system, kind: "restart", services: [service] },
@@ -58,7 +58,7 @@ export const start = (system, service) => ({
   icon: "play",
   role: "deployer",
   system,
-  command: () => command(`start ${service}`, system),
+  command: () => command(`start ${serviceArgument(system, service)}`, system),
   plan: () => generation({ system, kind: "start", services: [service] }, "The services that this service depends on start too."),
 });
 
@@ -70,7 +70,7 @@ export const stop = (system, service) => ({
   role: "deployer",
   system,
   dangerous: true,
-  command: () => command(`stop ${service}`, system),
+  command: () => command(`stop ${serviceArgument(system, service)}`, system),
   plan: () =>
     generation(
       { system, kind: "stop", services: [service] },
@@ -139,7 +139,7 @@ export const scale = (system, service, count) => ({
   role: "deployer",
   system,
   count,
-  command: ({ instances }) => command(`scale ${service} ${instances || "NUMBER"}`, system),
+  command: ({ instances }) => command(`scale ${serviceArgument(system, service)} ${instances || "NUMBER"}`, system),
   plan: async ({ instances }) =>
     instances > 0
       ? generation(
@@ -188,7 +188,7 @@ export const snapshot = (system, service) => ({
   icon: "camera",
   role: "deployer",
   system,
-  command: () => command(`snapshot ${service}`, system),
+  command: () => command(`snapshot ${serviceArgument(system, service)}`, system),
   plan: async () => ({
     ...(await post("/v1/snapshots/plan", { system, service })),
     async run() {
@@ -209,7 +209,7 @@ export const restore = ({ system, service, generation }) => ({
   role: "deployer",
   system,
   dangerous: true,
-  command: () => command(`restore ${service}@${generation}`, system),
+  command: () => command(`restore ${serviceArgument(system, service)}@${generation}`, system),
   plan: async () => ({
     ...(await post("/v1/restore/plan", { system, service, generation })),
     async run() {

@@ -47,7 +47,7 @@ const isInTrouble = ({ failed_drill, bad_snapshot, survival, remotes }) =>
 /** @param {Api["BackupStatus"][]} states */
 function stateTable(states) {
   if (states.length === 0) {
-    return empty("database", "No service has managed data", "Deploy a database, or give a service a state block.");
+    return empty("database", "No service has managed data", "Deploy a database, or give a service a volume.");
   }
   return table(
     states.toSorted((a, b) => Number(isInTrouble(b)) - Number(isInTrouble(a))), // the list is shortened

@@ -7,6 +7,7 @@ import { empty, loaded, partial, section } from "../components/page.js";
 import { badge, notice, status } from "../components/status.js";
 import { dotted, link, muted, nodeName, time, urlLink } from "../components/text.js";
 import { bytes, clock, percent, rounded } from "../lib/format.js";
+import { inLanguage } from "../lib/labels.js";
 import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { serviceLink, useParam } from "../lib/router.js";
@@ -126,10 +127,14 @@ function Requests({ system }) {
   );
 }
 
+/** @param {string} system */
+const ingressExample = (system) =>
+  inLanguage(system, "x-isonomia: {ingress: shop.example.org}", 'ingress "shop.example.org" { service = "web" }');
+
 /** @param {{status: Api["Status"]}} props */
 export const Ingress = ({ status: { system } }) =>
   loaded(useQuery("/v1/ingress", { system }), (all) =>
     all.length > 0
       ? [bounded(all, 10, (shown) => shown.map((ingress) => ingressSection(ingress, all.length === 1))), h(Requests, { system })]
-      : empty("lock", "Nothing is published", html`In an HCL model: <code>ingress "shop.example.org" { service = "web" }</code>`),
+      : empty("lock", "Nothing is published", html`To publish a service: <code>${ingressExample(system)}</code>`),
   );

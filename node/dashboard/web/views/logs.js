@@ -5,6 +5,7 @@ import { empty, loaded, partial } from "../components/page.js";
 import { commandLine, indexMark } from "../components/text.js";
 import { clock, command, count, day, moment, plain } from "../lib/format.js";
 import { h, html, useLayoutEffect, useMemo, useRef, useState } from "../lib/html.js";
+import { serviceArgument } from "../lib/labels.js";
 import { now } from "../lib/live.js";
 import { useQuery } from "../lib/query.js";
 import { useParam } from "../lib/router.js";
@@ -85,7 +86,7 @@ export function Logs({ system, service, instances }) {
         <button class="button" onClick=${toggle}>${icon(until ? "play" : "circle-pause")}${until ? "Follow" : "Pause"}</button>
       </div>
       ${loaded(log, (lines) => (lines.length > 0 ? h(Lines, { key: [grep, node, until].join(), lines, pattern: grep, hasReplicas }) : nothing))}
-      ${partial(log.unanswered)}${commandLine(command(`logs ${service} --follow`, system))}
+      ${partial(log.unanswered)}${commandLine(command(`logs ${serviceArgument(system, service)} --follow`, system))}
     </div>
   `;
 }
