@@ -444,7 +444,7 @@ func (n *Server) backupRoutes() []route.Route {
 	}, {
 		Pattern: "GET /v1/backup/status", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getBackupStatus),
 		ID: "listBackupStatus", Summary: "Show the age of each service's snapshots and backups",
-		Params: route.Params{route.Query[string]("system", "Only this system. Default: all."), staleHeader},
+		Params: route.Params{onlySystemParam, staleHeader},
 		Answer: route.JSON[[]api.BackupStatus](),
 	}, {
 		Pattern: "GET /v1/backup/progress", Right: access.Look, OfNoSystem: true, Handler: handle(n.getBackupProgress),
@@ -762,7 +762,7 @@ func (n *Server) accessRoutes() []route.Route {
 		Pattern: "DELETE /v1/api-tokens/{name}", Right: access.See, OfNoSystem: true, Handler: handle(n.deleteAPIToken),
 		ID: "revokeAPIToken", Summary: "Revoke an API token, and all tokens created with it",
 		Params: route.Params{route.Path("name", "The token's name.")},
-		Answer: route.Empty(),
+		Answer: route.JSON[api.Revocation](),
 	}, {
 		Pattern: "GET /v1/ca", Right: access.See, OfNoSystem: true, Handler: handle(n.getCertificateAuthorities),
 		ID: "getAuthorities", Summary: "Get the CAs of the HTTPS listeners",
@@ -780,7 +780,7 @@ func (n *Server) accessRoutes() []route.Route {
 		Pattern: "DELETE /v1/people/{name}", Right: access.Operate, Handler: handle(n.deletePerson),
 		ID: "revokePerson", Summary: "Revoke a user's access",
 		Params: route.Params{route.Path("name", "The person.")},
-		Answer: route.Empty(),
+		Answer: route.JSON[api.Revocation](),
 	}, {
 		Pattern: "GET /v1/tokens", Right: access.Look, OfNoSystem: true, Handler: n.withStaleHeader(n.getTokens),
 		ID: "listJoinTokens", Summary: "List the tokens with which nodes join",
@@ -803,7 +803,8 @@ func (n *Server) accessRoutes() []route.Route {
 	}, {
 		Pattern: "GET /v1/audit", Right: access.Operate, Handler: n.streams.merge(callAudit, n.streams.audit),
 		ID: "streamAudit", Summary: "Read the audit log",
-		Params: route.Params{onlySystemParam, onlyServiceParam, tailParam, followParam, unansweredHeader},
+		Params: route.Params{onlySystemParam, onlyServiceParam, route.Query[string]("search", "Only the entries that contain all these words, in any case."),
+			route.Query[string]("outcome", "Only the entries with these outcomes, separated by commas."), tailParam, followParam, unansweredHeader},
 		Answer: route.Stream[api.Event](),
 	}}
 }
