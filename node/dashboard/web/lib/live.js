@@ -1,6 +1,7 @@
 // The tab's stream of changes. It says when to ask again, and whether the answers are current.
-import { stream } from "./api.js";
+import { Failure, stream } from "./api.js";
 import { sleep, whileVisible } from "./loop.js";
+import { signOut } from "./session.js";
 import { withStreamSlot } from "./slots.js";
 import { Store } from "./store.js";
 
@@ -61,7 +62,11 @@ async function listen(signal, mayStayOpen) {
 export const connect = () =>
   whileVisible(async (signal) => {
     while (!signal.aborted) {
-      await withStreamSlot((mayStayOpen) => listen(signal, mayStayOpen)).catch(() => signal.aborted || enter("offline"));
+      await withStreamSlot((mayStayOpen) => listen(signal, mayStayOpen)).catch((error) => {
+        if (Failure.from(error).code === "denied")
+          signOut(error.message); // each try would be audited
+        else if (!signal.aborted) enter("offline");
+      });
       await sleep(RETRY_MS);
     }
   });

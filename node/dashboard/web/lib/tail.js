@@ -43,7 +43,9 @@ export function useTail(route, params, sources = "") {
         if (!params.follow) return await read(signal, false);
         await withStreamSlot((mayStayOpen) => read(signal, mayStayOpen));
       } catch (error) {
-        if (!signal.aborted) setResult((last) => ({ ...last, error: Failure.from(error) }));
+        const failure = Failure.from(error);
+        if (!signal.aborted) setResult((last) => ({ ...last, error: failure }));
+        if (failure.code === "denied") return; // each try would be audited
       }
     }
   }
