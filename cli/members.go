@@ -82,6 +82,9 @@ func roughly(d time.Duration) string {
 // command infrastructure shows the attributes that the node detected itself.
 func memberNote(m api.Member) string {
 	var parts []string
+	if m.Drain != nil {
+		parts = append(parts, m.Drain.Message)
+	}
 	if m.Note != "" {
 		parts = append(parts, m.Note)
 	}

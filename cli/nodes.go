@@ -143,7 +143,19 @@ func (d *drain) run(ctx context.Context, client *api.Client, node string) error 
 	default:
 		d.sayf("Nothing is left on %s.", oneLine(node))
 	}
+	if !d.leave && !d.undo && !d.noWait {
+		d.sayWhetherToReboot(ctx, client, done.ID)
+	}
 	return nil
+}
+
+func (d *drain) sayWhetherToReboot(ctx context.Context, client *api.Client, id string) {
+	members, _ := client.Members(ctx) // the drain has succeeded anyway
+	for _, m := range members.Members {
+		if m.ID == id && m.Drain != nil {
+			d.sayf("%s is %s.", oneLine(m.Name), oneLine(m.Drain.Message))
+		}
+	}
 }
 
 func (d *drain) drainOnly(ctx context.Context, client *api.Client, node string, plans []api.Plan) (api.Node, error) {

@@ -85,7 +85,7 @@ func renderOverview(all api.Overview, now time.Time, p painter, width int) strin
 	if problems := formatProblemCount(all.Problems, p); problems != "" {
 		head += ", " + problems
 	}
-	head += "; " + leaderText(all.Leader) + staleAnswerHeading(all.Stale, all.AsOf, now) + "\n"
+	head += "; " + leaderText(all.Leader) + staleAnswerHeading(all.Stale, all.AsOf, now) + otherManagersLine(all.Leader, all.OtherManagers) + "\n"
 	for _, s := range all.Systems {
 		own := slices.DeleteFunc(slices.Clone(s.Problems), func(problem api.Problem) bool { return problem.System == "" })
 		head += "\n" + systemSummary(s, own, p) + "\n" + renderDeployed(s, now, width) + renderURLs(s, p) + renderInstances(s, now, p, width) + renderNodeFailureImpact(s.FailureCost, p, width)

@@ -46,6 +46,9 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 			if !latest {
 				defer c.printNonSnapshotCopies(cmd.Context(), client, system, service)
 			}
+			if len(list) == 0 && service != "" && c.sayWhereDataIs(cmd.Context(), client, system, service) {
+				return nil
+			}
 			if len(list) == 0 && service != "" {
 				c.sayf("There are no snapshots of a service %q. To list the snapshots of all services: isonomia snapshots", service)
 				return nil
@@ -64,6 +67,15 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 	cmd.MarkFlagsMutuallyExclusive("latest", "copies")
 	cmd.AddCommand(newSnapshotSalvageCommand(c), newSnapshotDiffCommand(c), newSnapshotExportCommand(c), newSnapshotImportCommand(c), newSnapshotResolveCommand(c))
 	return cmd
+}
+
+// sayWhereDataIs leads from a service to the snapshots of the volumes and databases that it uses, and reports whether there are any such.
+func (c *console) sayWhereDataIs(ctx context.Context, client *api.Client, system, service string) bool {
+	status, _ := client.Status(ctx, system, false) // the caller has a message that needs no status
+	for _, store := range status.UsedData[service] {
+		c.sayf("%s has no snapshots of its own, and uses %s: isonomia snapshots %[2]s", oneLine(service), oneLine(store))
+	}
+	return len(status.UsedData[service]) > 0
 }
 
 func renderSnapshots(list []api.Snapshot, labels label.Set, now time.Time, p painter, width int) string {
@@ -292,6 +304,9 @@ func newRestoreCommand(c *console) *cobra.Command {
 					sayRestored(c, one)
 				}
 			})
+			if api.CodeOf(err) == api.CodeUnreachable {
+				err = withHint(err, "the restore may have been carried out, and a second one would replace what was written since: see isonomia events before you repeat it")
+			}
 			if !c.json {
 				printUndoCommands(c, groups)
 			}
@@ -388,6 +403,9 @@ func sayRestored(c *console, done api.Restored) {
 			c.sayf("%s is not deployed, and continues from snapshot %d (%s) when you deploy it again.", oneLine(done.Service), done.Generation, byteSize(done.Size))
 		} else {
 			c.sayf("%s continues from snapshot %d (%s); see isonomia status.", oneLine(done.Service), done.Generation, byteSize(done.Size))
+		}
+		if done.Destination != "" {
+			c.sayf("%s", oneLine(done.Destination))
 		}
 		if done.MayRunOn != "" {
 			c.sayf("The service may still be running on %s, which cannot be reached. That node stops the service when it learns of the take-over, and keeps its copy of the data.", oneLine(done.MayRunOn))

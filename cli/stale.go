@@ -1,8 +1,12 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // warnIfStale warns that the command's answer may be out of date, if it came from a node without a leader. It uses stderr, even with --json.
@@ -33,4 +37,16 @@ func describeStaleness(asOf, now time.Time) string {
 		return "as this node knows it"
 	}
 	return "as this node knew it " + ago(now, asOf) + " ago"
+}
+
+// otherManagersLine returns a further line of a heading, which says where else to ask while there is no leader. Otherwise it returns "".
+func otherManagersLine(leader string, managers []api.Manager) string {
+	if leader != "" || len(managers) == 0 {
+		return ""
+	}
+	var names []string
+	for _, m := range managers {
+		names = append(names, oneLine(m.Node+" ("+cmp.Or(m.Dashboard, m.Host)+")"))
+	}
+	return "\nAnother manager may know more: " + strings.Join(names, ", ") + "."
 }

@@ -172,7 +172,7 @@ func statusLine(s api.Status, now time.Time, p painter, width int) string {
 		}
 		line += "this node knows of no deployment"
 	}
-	line += "; " + leaderText(s.Leader) + staleAnswerHeading(s.Stale, s.AsOf, now)
+	line += "; " + leaderText(s.Leader) + staleAnswerHeading(s.Stale, s.AsOf, now) + otherManagersLine(s.Leader, s.OtherManagers)
 	if s.Why != "" && !slices.ContainsFunc(s.Problems, func(problem api.Problem) bool { return strings.HasSuffix(problem.Message, s.Why) }) {
 		line += "\n" + strings.Join(fold(oneLine(s.Why), width), "\n")
 	}
@@ -209,7 +209,7 @@ func sortedInstances(list []api.Instance) []api.Instance {
 
 func (p painter) byPhase(in api.Instance) func(string) string {
 	switch {
-	case in.Phase == api.PhaseFailed || in.Phase == api.PhaseLost:
+	case in.Phase == api.PhaseFailed || in.Phase == api.PhaseLost || in.LastRunFailed:
 		return p.red
 	case in.Obsolete:
 		return p.dim

@@ -58,6 +58,8 @@ type Problem struct {
 	// HintSystem is the system to which Hint applies if the problem concerns the whole cluster. Only users who may see that system are shown its
 	// name.
 	HintSystem string
+	// Snapshot is the number of the snapshot of Service in which lost writes are saved, or 0.
+	Snapshot uint64
 	// Cause is the root cause of this problem, taken from the same list, or nil if none is known. A cause has no Cause itself.
 	Cause *Problem
 

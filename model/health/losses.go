@@ -22,7 +22,7 @@ func (e *problemChecker) checkDataLosses(system string) {
 			continue
 		}
 		_, service, _ := state.SplitCustodyKey(loss.Component)
-		e.addProblem(Problem{Code: WritesLost, System: system, Service: service, Subject: fmt.Sprint(loss.Index), Since: loss.At,
+		e.addProblem(Problem{Code: WritesLost, System: system, Service: service, Subject: fmt.Sprint(loss.Index), Since: loss.At, Snapshot: loss.Stray,
 			Message: DescribeLoss(e.s, loss), Hint: "isonomia snapshots salvage " + service})
 	}
 }

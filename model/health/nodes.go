@@ -77,6 +77,9 @@ func (e *problemChecker) countMembers() (count int) {
 func (e *problemChecker) checkNode(n state.Node) {
 	seen := e.seen.Nodes[n.ID]
 	absent := func(code Code, how, hint string) {
+		if n.Draining {
+			how += "; the node is drained"
+		}
 		e.addProblem(e.withDownNodeAdvice(Problem{Code: code, Node: n.Name, Since: seen.GoneSince, Message: n.Name + how, Hint: hint}))
 	}
 	switch {

@@ -155,7 +155,7 @@ func failingPrimaryProblem(s *state.State, r *state.Instance) Problem {
 func (e *problemChecker) checkLostCommits(r *state.Instance) {
 	for _, snap := range slices.Backward(e.s.ComponentSnapshots(r.CustodyKey())) {
 		if reconcile.HasLostCommits(snap) {
-			e.addProblem(Problem{Code: CommitsLost, System: r.System, Service: r.Service, Since: snap.At, Hint: "isonomia snapshots " + r.Service,
+			e.addProblem(Problem{Code: CommitsLost, System: r.System, Service: r.Service, Since: snap.At, Snapshot: snap.Generation, Hint: "isonomia snapshots " + r.Service,
 				Message: fmt.Sprintf("%s has lost %ss in a crash: the replica on %s still had those changes, and its data is kept as snapshot %d", r.Service, diff.WriteNoun(r.CustodyKey()), e.s.NodeName(snap.Node), snap.Generation)})
 			return
 		}

@@ -83,7 +83,7 @@ func (e *problemChecker) checkInstance(r *state.Instance) {
 	case r.Obsolete || r.Halted != "":
 	case r.Phase == state.Failed:
 		add(InstanceFailed, r.At, "has failed", r.Reason)
-	case r.Phase == state.Sleeping && r.Attempts > 0 && r.Reason != "":
+	case r.FailedWhenItLastRan():
 		add(InstanceFailed, r.At, "failed when it last ran", r.Reason)
 	case r.Phase != state.Active || !observed || r.IsJob() || seen.Done:
 	case seen.Restarts >= crashLoopRestarts && (!seen.Running || e.seen.Now.Sub(seen.Started) < crashLoopResetTime):

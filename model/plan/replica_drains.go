@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -74,8 +75,13 @@ func MayLeave(parse config.Parser, s *state.State, node string) string {
 		return why
 	}
 	drained := WithNodes(s, func(n state.Node) state.Node { n.Draining = true; return n }, node)
+	return cmp.Or(WhyReplicaIsNeeded(parse, drained, node), serving.WhyStay(drained, node))
+}
+
+// WhyReplicaIsNeeded returns why a server or mirror cannot yet do without a drained node, or "".
+func WhyReplicaIsNeeded(parse config.Parser, s *state.State, node string) string {
 	for system := range s.Systems.All() {
-		for _, r := range DrainedReplicas(parse, drained, system) {
+		for _, r := range DrainedReplicas(parse, s, system) {
 			all := s.Replication.At(r.component)
 			isLast := slices.Equal(all.Nodes(state.Sync), []string{node})
 			isNeeded := s.PolicyOf(r.component).Strict && (isLast || len(all.Replicas) == 1)
@@ -90,7 +96,7 @@ func MayLeave(parse config.Parser, s *state.State, node string) string {
 			}
 		}
 	}
-	return serving.WhyStay(drained, node)
+	return ""
 }
 
 // CheckSwitchovers returns an error if a system has a primary on the node, and no other node could read that primary's data.

@@ -240,3 +240,8 @@ func servedInPlace(s *State, on string) bool {
 	}
 	return false
 }
+
+// FailedWhenItLastRan reports whether an instance has gone back to sleep after a failure.
+func (r Instance) FailedWhenItLastRan() bool {
+	return r.Phase == Sleeping && r.Attempts > 0 && r.Reason != ""
+}

@@ -64,6 +64,7 @@ type Member struct {
 	Sick       string            `json:"sick,omitempty"`   // why it takes nothing new, e.g. "disk full: 12 MB free of 1.0 GB at /var/lib/isonomia"
 
 	Systems []string `json:"systems,omitempty"` // the only ones that a dedicated worker runs and serves; absent for other nodes
+	Drain   *Drain   `json:"drain,omitempty"`   // absent unless the node is drained
 
 	// Both are in nanoseconds, as the answering node measured them. They are absent for that node, and for one that it does not reach.
 	RTT         time.Duration  `json:"rtt,omitempty"`
@@ -119,6 +120,8 @@ type Instance struct {
 	AlsoOn map[string][]string `json:"also_on,omitempty"`
 	// Job says that it runs to completion, and that a person can run it.
 	Job bool `json:"job,omitempty"`
+	// LastRunFailed says that a job waits for its next run, and that its last one, by schedule or by hand, has failed.
+	LastRunFailed bool `json:"last_run_failed,omitempty"`
 	// Run is the last run by hand, of a job.
 	Run *Run `json:"run,omitempty"`
 	// StartWarning says what was wrong at its start, such as the answer that a published service gave, until the next deployment.
@@ -139,7 +142,7 @@ type Instance struct {
 	Traffic map[string]Traffic `json:"traffic,omitempty"`
 
 	Condition  Condition `json:"condition"`
-	ShownPhase string    `json:"shown_phase"` // Phase, or "degraded" if it is active and not healthy
+	ShownPhase string    `json:"shown_phase"` // Phase; or "degraded" if it is active and not healthy, or "failed" with LastRunFailed
 	Ready      bool      `json:"ready"`       // it is not obsolete, and works as far as is known
 	// Dispensable says that it is lost and its service has other instances. Nothing waits for it.
 	Dispensable bool `json:"dispensable,omitempty"`
@@ -231,6 +234,10 @@ type Status struct {
 	Volumes []NamedVolume `json:"volumes,omitempty"`
 	// Remedies say what brings back the services that wait for a node that is down. A WatchEvent has none.
 	Remedies []OutageRemedy `json:"remedies,omitempty"`
+	// OtherManagers is as in Overview. It is set only while the answering node has no leader.
+	OtherManagers []Manager `json:"other_managers,omitempty"`
+	// UsedData has, by service, the volumes, host paths and databases with snapshots on which it depends directly. A WatchEvent has none.
+	UsedData map[string][]string `json:"used_data,omitempty"`
 	// WithoutBackup lists the data that no backup remote has. A WatchEvent has none.
 	WithoutBackup []UnsavedData `json:"without_backup,omitempty"`
 }

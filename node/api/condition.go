@@ -85,6 +85,9 @@ func (in *Instance) setDerivedStatus(hasOthers, isNodeSilent bool) {
 	if in.Phase == PhaseActive && in.Health == HealthDegraded {
 		in.ShownPhase = HealthDegraded
 	}
+	if in.LastRunFailed {
+		in.ShownPhase = PhaseFailed
+	}
 	in.Ready = in.Condition == ConditionReady || in.Condition == ConditionIdle
 	in.Dispensable = in.Phase == PhaseLost && hasOthers
 }
@@ -93,7 +96,7 @@ func (in *Instance) condition() Condition {
 	switch {
 	case in.Obsolete:
 		return ConditionObsolete
-	case in.Phase == PhaseFailed || in.Phase == PhaseLost:
+	case in.Phase == PhaseFailed || in.Phase == PhaseLost || in.LastRunFailed:
 		return ConditionDown
 	case in.Phase == PhaseActive && in.Health == HealthDegraded:
 		return ConditionDegraded
@@ -142,7 +145,7 @@ func assessService(name string, instances []*Instance, silentNodes []string) Ser
 	}
 	out.Condition, out.ShownPhase, out.Reason = worst.Condition, worst.ShownPhase, worst.Reason
 	switch {
-	case out.Condition == ConditionDown && slices.ContainsFunc(instances, (*Instance).acceptsConnections):
+	case out.Condition == ConditionDown && !worst.LastRunFailed && slices.ContainsFunc(instances, (*Instance).acceptsConnections):
 		out.Condition = ConditionDegraded
 	case out.Condition == ConditionReady && !out.Settled:
 		out.Condition = ConditionDeploying
@@ -216,6 +219,8 @@ func (s Status) summary() string {
 		return cmp.Or(worst.Reason, worst.ShownPhase)
 	case worst.Condition == ConditionUnknown:
 		return line + "; the health of " + worst.Name + " is unknown"
+	case worst.Condition == ConditionDown && worst.ShownPhase == PhaseFailed:
+		return line + "; " + worst.Name + " has failed"
 	case worst.Condition.isMoreUrgentThan(ConditionReady):
 		return line + "; " + worst.Name + " is " + string(worst.Condition)
 	}

@@ -12,6 +12,7 @@ func statusOf(outcome string, settled bool, instances string) Status {
 	for text := range strings.FieldsSeq(instances) {
 		parts := strings.Split(text+":", ":")
 		in := Instance{Service: parts[0], Phase: parts[1], Health: parts[2], Obsolete: parts[2] == "obsolete"}
+		in.LastRunFailed = parts[2] == "failed"
 		if parts[2] == "ann" {
 			in.StoppedBy = "ann"
 		}
@@ -32,6 +33,7 @@ func TestConditionOfASystem(t *testing.T) {
 	}{
 		{"", true, "", "idle 0/0 nothing deployed"},
 		{OutcomeSettled, true, "web:active job:done cron:sleeping", "ready 3/3 3 of 3 ready"},
+		{OutcomeSettled, true, "web:active cron:sleeping:failed", "degraded 2/2 1 of 2 ready; cron has failed"},
 		{OutcomeSettled, true, "web:stopped:ann", "stopped 1/1 stopped"},
 		{OutcomeSettled, true, "web:stopped:ann db:active", "ready 2/2 1 of 1 ready"},
 		{OutcomeSettled, true, "web:active:degraded", "degraded 1/1 0 of 1 ready; web is degraded"},

@@ -190,3 +190,16 @@ type InventoryNode struct {
 func (c *Client) Infrastructure(ctx context.Context, system string) ([]InventoryNode, error) {
 	return call[[]InventoryNode](ctx, c, queryTimeout, http.MethodGet, "/v1/infrastructure?"+url.Values{"system": {system}}.Encode(), nil)
 }
+
+// Drain says how far the drain of a node has come. A node stays drained while it is off, and after it has returned.
+type Drain struct {
+	SafeToReboot bool   `json:"safe_to_reboot"` // the node is up, and neither a service nor the cluster's quorum depends on it
+	Message      string `json:"message"`
+}
+
+// Manager says where another manager can be asked, in case the answering node fails or loses its leader.
+type Manager struct {
+	Node      string `json:"node"` // name
+	Host      string `json:"host"`
+	Dashboard string `json:"dashboard,omitempty"` // URL; absent unless the node serves HTTPS to other machines
+}

@@ -18,6 +18,8 @@ type Problem struct {
 	Since    time.Time `json:"since,omitzero"` // absent if unknown
 	Message  string    `json:"message"`
 	Hint     string    `json:"hint,omitempty"` // a command that may fix the problem, ready to paste
+	// Snapshot is the number of the service's snapshot that has the lost writes, once they are saved. An Alert does not have it.
+	Snapshot uint64 `json:"snapshot,omitempty"`
 	// Cause is the root problem that caused this one, if one is known. A root problem never has a Cause of its own.
 	Cause *Problem `json:"cause,omitempty"`
 	// Backup is set if the problem could prevent a recovery from snapshots or backups. isonomia backup status shows these problems.
@@ -67,6 +69,8 @@ type Overview struct {
 	Problems []Problem `json:"problems"` // problems of the cluster and of the listed systems
 	// Unanswered names the nodes that did not answer, as in Status.
 	Unanswered []string `json:"unanswered,omitempty"`
+	// OtherManagers are the managers besides the answering node.
+	OtherManagers []Manager `json:"other_managers,omitempty"`
 
 	Condition Condition `json:"condition"`
 }

@@ -99,7 +99,7 @@ type RestoreRequest struct {
 }
 
 // Restored is the answer of POST /v1/restore. After a take-over the service has not started yet, so only Service,
-// Generation, Size and MayRunOn are set.
+// Generation, Size, MayRunOn and Destination are set.
 type Restored struct {
 	Service    string        `json:"service"`
 	Node       string        `json:"node"`
@@ -110,6 +110,9 @@ type Restored struct {
 	Pause      time.Duration `json:"pause"` // nanoseconds
 	// MayRunOn names the unreachable node on which the service may still run after a take-over.
 	MayRunOn string `json:"may_run_on,omitempty"`
+	// Destination says on which nodes and at which addresses the system's services continue after a take-over. It is absent while other data of
+	// the system still waits for a take-over, or if the services have not been placed within a few seconds.
+	Destination string `json:"destination,omitempty"`
 	// Undeployed says that the service is not deployed, so it gets the data at its next deployment.
 	Undeployed bool `json:"undeployed,omitempty"`
 	// SetAside names the damaged data that this restore or an earlier one has kept on Node. No snapshot has them.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -65,7 +66,32 @@ func (n *Restorer) Restore(ctx context.Context, req api.RestoreRequest) (api.Res
 	if err != nil {
 		return api.Restored{}, err
 	}
-	return snapshotter.BetweenCycles(ctx, n.Cluster.Raft.State, req.System, req.Service, func() (api.Restored, error) { return n.restore(ctx, req) })
+	done, err := snapshotter.BetweenCycles(ctx, n.Cluster.Raft.State, req.System, req.Service, func() (api.Restored, error) { return n.restore(ctx, req) })
+	if isTakeOver := req.TakeOver && done.Node == ""; err == nil && isTakeOver && !done.Undeployed && done.Destination == "" { // the node that led it may have waited
+		done.Destination = n.awaitDestination(ctx, req.System, req.Service)
+	}
+	return done, err
+}
+
+// placementPatience is how long the answer to a take-over waits for the leader to place the services.
+const placementPatience = 3 * time.Second
+
+// awaitDestination says where the services continue after a take-over, or returns "". It waits only after the last take-over of a system,
+// because the leader may need all of them to place anything, and the client sends the next one after this answer.
+func (n *Restorer) awaitDestination(ctx context.Context, system, service string) string {
+	ctx, cancel := context.WithTimeout(ctx, placementPatience)
+	defer cancel()
+	s := n.Cluster.Raft.State()
+	isToCome := func(r health.Remedy) bool { return r.Action == health.RemedyTakeOver || r.Action == health.RemedyWait }
+	if slices.ContainsFunc(health.Remedies(parsed.Model, s, system, time.Now()), isToCome) {
+		return ""
+	}
+	for err := error(nil); err == nil; s, err = n.Cluster.Raft.Wait(ctx, s.Index+1) {
+		if r, err := reconcile.StateInstance(s, system, service); err == nil && !s.Nodes.At(r.Node).Down {
+			return view.Destination(s, system)
+		}
+	}
+	return ""
 }
 
 func (n *Restorer) awaitStart(ctx context.Context, req api.RestoreRequest) {

@@ -83,8 +83,10 @@ func (n *Server) getInfrastructure(r *http.Request) (any, error) {
 func (n *Server) getMembers(r *http.Request) (any, error) {
 	out := n.cfg.Members.List()
 	n.cfg.Members.AddRoundTripsAndClockOffsets(r.Context(), out.Members)
-	ways := n.cfg.Observer.Ways(r.Context(), n.cluster.State())
+	s := n.cluster.State()
+	ways, seen := n.cfg.Observer.Ways(r.Context(), s), n.cfg.Observer.ObserveCluster(s)
 	for i, m := range out.Members {
+		out.Members[i].Drain = view.Drain(parsed.Model, s, seen, s.Nodes.At(m.ID))
 		out.Members[i].Relays = view.Relayed(ways[m.ID])
 	}
 	return out, nil

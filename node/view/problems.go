@@ -21,7 +21,7 @@ func Problems(s *state.State, problems []health.Problem) []api.Problem {
 }
 
 func describeProblem(s *state.State, p health.Problem) api.Problem {
-	out := api.Problem{Code: string(p.Code), Severity: string(p.Severity), System: p.System, Service: p.Service, Node: p.Node, Since: p.Since,
+	out := api.Problem{Code: string(p.Code), Severity: string(p.Severity), System: p.System, Service: p.Service, Node: p.Node, Since: p.Since, Snapshot: p.Snapshot,
 		Message: Prepare(s, p.System, p.Message), Hint: Prepare(s, cmp.Or(p.System, p.HintSystem), p.Hint)}
 	out.Backup = api.ConcernsBackups(out.Code)
 	if p.Cause != nil {

@@ -60,6 +60,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	i.Strict = r.Replicates && s.PolicyOf(r.CustodyKey()).Strict
 	_, i.Carrier, _ = state.SplitCustodyKey(r.Carrier)
 	i.Job = r.Job || r.IsJob()
+	i.LastRunFailed = i.Job && !r.Obsolete && r.Halted == "" && r.FailedWhenItLastRan()
 	i.Stranded = reconcile.IsStranded(s, r)
 	if isPrimary(s, r) {
 		i.Role = api.RolePrimary

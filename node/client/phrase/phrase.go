@@ -12,7 +12,7 @@ import (
 // NotRunning returns a line for each deployed instance that is known not to work.
 func NotRunning(s api.Status, now time.Time) (lines []string) {
 	for _, in := range s.Instances {
-		if in.Obsolete || in.Ready || in.Condition == api.ConditionUnknown || in.StoppedBy != "" {
+		if in.Obsolete || in.Ready || in.Condition == api.ConditionUnknown || in.StoppedBy != "" || in.LastRunFailed {
 			continue
 		}
 		line := fmt.Sprintf("%s on %s is %s", words.OneLine(in.Service), words.OneLine(in.Node), in.ShownPhase)

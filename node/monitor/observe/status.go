@@ -17,6 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/parsed"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
@@ -32,6 +33,7 @@ func (n *Observer) Overview(ctx context.Context, s *state.State, systems []strin
 		out.Unanswered = append(out.Unanswered, s.NodeName(id))
 	}
 	slices.Sort(out.Unanswered)
+	out.OtherManagers = view.OtherManagers(s, n.Cluster.Self, func(node state.Node) string { return node.Attributes[access.AttrHTTPS] })
 	for _, system := range systems {
 		st := n.status(s, system, observed, stale)
 		if st.AsOf, st.Unanswered = out.AsOf, out.Unanswered; len(st.Unanswered) > 0 {
@@ -45,7 +47,10 @@ func (n *Observer) Overview(ctx context.Context, s *state.State, systems []strin
 		st.WithoutBackup = view.WithoutBackup(s, system)
 		if seen.Leader != "" { // the failure cost needs a leader, because without one State does not know which nodes are up
 			st.FailureCost = n.costs.costOf(s, system, plan.VotersIn(s, seen.Voters))
+		} else {
+			st.OtherManagers = out.OtherManagers
 		}
+		st.UsedData = view.UsedData(s, system)
 		st.NotAnswering = describeUnanswered(s, system, seen.Unanswered)
 		out.Systems = append(out.Systems, st)
 	}

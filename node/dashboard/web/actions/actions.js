@@ -15,6 +15,7 @@ import { serviceLink } from "../lib/router.js";
  * @property {"deployer" | "admin"} role the least that may do it
  * @property {string} [system] if the plan is refused during an outage of this system, the dialog shows the remedies
  * @property {boolean} [endsOutage] it is such a remedy itself
+ * @property {boolean} [followsCluster] the dialog keeps the plan current, and stays open with the result and the system's condition
  * @property {boolean} [dangerous]
  * @property {Count} [count] if set, the dialog asks for this number
  * @property {string} [checkbox] if set, the dialog has a checkbox with this label
@@ -23,7 +24,10 @@ import { serviceLink } from "../lib/router.js";
  * @property {(choices: Choices) => Promise<Proposal>} plan
  */
 
-/** @typedef {Api["ActionPlan"] & {run?: () => Promise<string>}} Proposal run returns what to tell the user */
+/**
+ * run returns what to tell the user. It is offered again after its answer was lost only if isRepeatable says that this does no harm.
+ * @typedef {Api["ActionPlan"] & {run?: () => Promise<string>, isRepeatable?: boolean}} Proposal
+ */
 
 /** @param {RequestBody<"/v1/plan">} request @param {string} summary @returns {Promise<Proposal>} */
 async function generation(request, summary) {
@@ -33,7 +37,12 @@ async function generation(request, summary) {
     const reply = await post("/v1/deploy", { ...request, base: plan.base, digest: plan.digest, proposal });
     return reply.unchanged ? "Nothing had to change." : `Generation ${reply.generation} of ${reply.system} was accepted.`;
   }
-  return { steps: [], warnings: [], plans: [plan], ...(plan.settled ? { summary: "Nothing would change." } : { summary, run }) };
+  return {
+    steps: [],
+    warnings: [],
+    plans: [plan],
+    ...(plan.settled ? { summary: "Nothing would change." } : { summary, run, isRepeatable: true }),
+  };
 }
 
 /** @param {string} system @param {string} service @returns {Action} */
@@ -124,6 +133,7 @@ export const maintenance = (system, on, urls, host) => ({
     steps: urls.map((url) => `Clients of ${url} ${on ? "see the maintenance page" : "reach the site again"}.`),
     warnings: [],
     plans: [],
+    isRepeatable: true,
     async run() {
       await post("/v1/ingress/maintenance", { system, on, hosts: host ? [host] : [] });
       return on ? "Clients see the maintenance page." : "The maintenance has ended.";
@@ -174,6 +184,7 @@ export const drain = (node, undo) => ({
   command: () => `isonomia drain ${node}${undo ? " --undo" : ""}`,
   plan: async () => ({
     ...(await post("/v1/drain/plan", { node, undo })),
+    isRepeatable: true,
     async run() {
       await post("/v1/drain", { node, undo });
       return undo ? `${node} accepts services again.` : `${node} is being drained.`;

@@ -2,11 +2,13 @@
 import { planDetails } from "../components/changes.js";
 import { failure, loaded } from "../components/page.js";
 import { remedyList } from "../components/remedies.js";
-import { commandLine } from "../components/text.js";
+import { badge, notice } from "../components/status.js";
+import { commandLine, link } from "../components/text.js";
 import { announce } from "../components/toast.js";
 import { h, html, useLayoutEffect, useState } from "../lib/html.js";
 import { revision } from "../lib/live.js";
 import { settle, useAnswer, useQuery } from "../lib/query.js";
+import { systemLink } from "../lib/router.js";
 import { useStore } from "../lib/store.js";
 import { pending } from "./button.js";
 
@@ -28,21 +30,55 @@ function Remedies({ action }) {
 
 /**
  * A refused plan is requested again whenever the cluster changes, because many refusals pass: a node that has only just gone
- * down, a deployment under way. An accepted plan stays as the user has read it, until round changes.
- * @param {Action} action @param {Choices} choices @param {number} round
+ * down, a deployment under way. An accepted plan stays as the user has read it, until round changes, unless the action follows the cluster.
+ * @param {Action} action @param {Choices} choices @param {number} round @param {boolean} isConfirmed nothing is asked any more
  * @returns {Result<Proposal>}
  */
-function usePlan(action, choices, round) {
+function usePlan(action, choices, round, isConfirmed) {
   const current = useStore(revision);
   const inputs = JSON.stringify([choices, round]);
-  const [asked, setAsked] = useState({ revision: current, inputs, refusal: /** @type {Result<Proposal>} */ ({}) });
+  const [asked, setAsked] = useState({ revision: current, inputs, previous: /** @type {Result<Proposal>} */ ({}) });
   const plan = useAnswer(() => action.plan(choices), `${inputs} ${asked.revision}`);
+  const asksAgain = !isConfirmed && Boolean(plan.error ?? (action.followsCluster && plan.data));
   useLayoutEffect(() => {
-    if (plan.error && asked.revision !== current) setAsked({ revision: current, inputs, refusal: plan });
-  }, [plan.error, current]);
+    if (asksAgain && asked.revision !== current) setAsked({ revision: current, inputs, previous: plan });
+  }, [asksAgain, current]);
   const isWaiting = !plan.data && !plan.error;
-  return isWaiting && asked.inputs === inputs ? asked.refusal : plan;
+  return isWaiting && asked.inputs === inputs ? asked.previous : plan;
 }
+
+/** @param {{system: string}} props */
+function SystemCondition({ system }) {
+  const status = useQuery("/v1/systems").data?.systems.find((each) => each.system === system);
+  return (
+    status &&
+    html`<p class="row wrap system-condition">${link(systemLink(system), system)}${badge(status.condition)}${status.summary}</p>`
+  );
+}
+
+/** The node may have carried the action out. A second restore, for example, would undo what was written since the first. */
+const lostAnswer = () => html`
+  <div role="alert">
+    ${notice("warning", [
+      html`<p><strong>The answer was lost, so the action may have been carried out, or may still be running.</strong></p>`,
+      html`<p class="small">Look at ${link("#/events", "the events")} before you start it again.</p>`,
+    ])}
+  </div>
+`;
+
+/** The end of a dialog that has nothing more to offer. @param {Action} action @param {Markup} outcome @param {() => void} close */
+const conclusion = (action, outcome, close) => html`
+  <div class="dialog-body stack">
+    <h2>${action.title}</h2>
+    ${outcome}${action.system && h(SystemCondition, { system: action.system })}
+  </div>
+  <div class="dialog-footer row">
+    <button type="button" class="button" ref=${focus} onClick=${close}>Close</button>
+  </div>
+`;
+
+/** @param {HTMLElement | null} element */
+const focus = (element) => void element?.focus();
 
 /** @param {Result<Proposal>} plan @param {boolean} busy */
 function footnote(plan, busy) {
@@ -55,30 +91,43 @@ export function ActionForm({ action, close }) {
   const [instances, setInstances] = useState(String(action.count?.present ?? 0));
   const [checked, setChecked] = useState(false);
   const [round, setRound] = useState(0);
-  const [attempt, setAttempt] = useState(/** @type {Result<string> & {busy?: boolean}} */ ({}));
+  const [attempt, setAttempt] = useState(/** @type {Result<string> & {busy?: Proposal}} */ ({}));
+  const [outcome, setOutcome] = useState(/** @type {Markup} */ (null));
   const choices = { instances: /^\d+$/.test(instances) ? Number(instances) : 0, checked };
-  const plan = usePlan(action, choices, round);
+  const newest = usePlan(action, choices, round, Boolean(attempt.busy ?? outcome));
+  const plan = attempt.busy ? { data: attempt.busy } : newest;
   const hasNothingToConfirm = Boolean(plan.error) || (plan.data && !plan.data.run);
 
   /** @param {Event} event */
   async function submit(event) {
     event.preventDefault();
     if (!plan.data?.run || attempt.busy) return;
-    setAttempt({ busy: true });
+    setAttempt({ busy: plan.data });
     const { data = "", error } = await settle(plan.data.run());
     setAttempt({ error });
-    if (!error) {
+    const isLost = error?.code === "unreachable" && !plan.data.isRepeatable;
+    if (pending.value !== action) {
+      if (isLost) announce("warning", `${action.title}: the answer was lost. Look at the events before you start it again.`);
+      else announce(error ? "failed" : "ok", error ? `${action.title}: ${error.message}` : data);
+    } else if (isLost) setOutcome(lostAnswer());
+    else if (error?.code === "stale") setRound(round + 1);
+    else if (!error && action.followsCluster) setOutcome(html`<div role="status">${notice("ok", html`<p>${data}</p>`)}</div>`);
+    else if (!error) {
       announce("ok", data);
-      if (action.resultLink && pending.value === action) location.hash = action.resultLink;
+      if (action.resultLink) location.hash = action.resultLink;
       close();
-    } else if (pending.value !== action) announce("failed", `${action.title}: ${error.message}`);
-    else if (error.code === "stale") setRound(round + 1);
+    }
+  }
+
+  if (outcome) return conclusion(action, outcome, close);
+  if (action.followsCluster && plan.data && !plan.data.run) {
+    return conclusion(action, html`<div role="status">${notice("info", html`<p>${plan.data.summary}</p>`)}</div>`, close);
   }
 
   /** @param {Typing} event */
   const type = (event) => setInstances(event.currentTarget.value);
   const confirmButton = html`
-    <button class="button ${action.dangerous ? "danger" : "primary"}" disabled=${!plan.data?.run || attempt.busy}>
+    <button class="button ${action.dangerous ? "danger" : "primary"}" disabled=${!plan.data?.run || Boolean(attempt.busy)}>
       ${attempt.busy ? "Working…" : action.verb}
     </button>
   `;
@@ -102,7 +151,7 @@ export function ActionForm({ action, close }) {
           action.checkbox &&
           html`
             <label class="checkbox small">
-              <input type="checkbox" checked=${checked} disabled=${attempt.busy} onChange=${() => setChecked(!checked)} />
+              <input type="checkbox" checked=${checked} disabled=${Boolean(attempt.busy)} onChange=${() => setChecked(!checked)} />
               ${action.checkbox}
             </label>
           `

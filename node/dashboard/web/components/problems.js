@@ -1,7 +1,7 @@
 // What is wrong, and what to type.
 import { label } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { serviceLink, systemLink, withParams } from "../lib/router.js";
+import { route, serviceLink, systemLink, withParams } from "../lib/router.js";
 import { icon } from "./icon.js";
 import { bounded, list } from "./lists.js";
 import { sign } from "./status.js";
@@ -14,6 +14,18 @@ export const lastOutputLink = (system, service, where) => html`
   <a class="button" href=${withParams(serviceLink(system, service, "logs"), where)}>${icon("scroll-text")}Last output</a>
 `;
 
+/** The service's log says nothing about these problems. */
+const ABOUT_DATA = /^(writes_lost|commits_lost|data_|copies_|snapshot_|backup_|drill_)/;
+
+/** @param {Api["Problem"]} problem */
+function detailsLink({ code, system, service, node, snapshot }) {
+  if (!system || !service) return null;
+  if (!ABOUT_DATA.test(code)) return lastOutputLink(system, service, code.startsWith("instance_") ? { node } : {});
+  const href = serviceLink(system, service, "snapshots");
+  const name = snapshot ? `Snapshot ${snapshot}` : "Snapshots";
+  return href !== `#${route.value.path}` && html`<a class="button" href=${href}>${icon("camera")}${name}</a>`;
+}
+
 /** @param {{system?: string, service?: string}} of */
 export const subject = ({ system, service }) =>
   system &&
@@ -23,12 +35,13 @@ export const subject = ({ system, service }) =>
         <a class="strong" href=${systemLink(system)}>${system}</a>
       `);
 
+/** @param {Api["Problem"]} problem */
+export const isAboutData = ({ code }) => ABOUT_DATA.test(code);
+
 /** @param {Api["Problem"]} problem @param {Markup} [aside] */
-function problemRow({ severity, code, message, hint, system, service, node, since, cause }, aside) {
-  const remedies = [
-    hint && commandLine(hint),
-    system && service && !cause && lastOutputLink(system, service, code.startsWith("instance_") ? { node } : {}),
-  ].filter(Boolean);
+function problemRow(problem, aside) {
+  const { severity, code, message, hint, system, service, node, since, cause } = problem;
+  const remedies = [hint && commandLine(hint), !cause && detailsLink(problem)].filter(Boolean);
   return html`
     <div class="entry">
       ${sign(severity)}

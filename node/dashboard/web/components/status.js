@@ -60,3 +60,7 @@ export const notice = (verdict, content) => html`
     <div class="stack grow">${content}</div>
   </div>
 `;
+
+/** The word for a service's condition. A job that has failed is not "down". @param {Api["ServiceStatus"]} service */
+export const conditionText = ({ condition, shown_phase }) =>
+  condition === "down" && shown_phase === "failed" ? "failed" : condition;

@@ -5,6 +5,7 @@ import { signOut, token } from "./session.js";
 
 const QUERY_TIMEOUT_MS = 20_000;
 const UNAUTHORIZED = 401;
+const FIRST_SERVER_ERROR = 500;
 
 export class Failure extends Error {
   /** @param {Api["Error"]} body */
@@ -25,9 +26,8 @@ async function send(url, init, bearer = token.value) {
   const headers = { Authorization: `Bearer ${bearer}`, ...(init.body ? { "Content-Type": "application/json" } : {}) };
   const response = await fetch(`.${url}`, { ...init, headers, cache: "no-store" });
   if (response.ok) return response;
-  const body = await response
-    .json()
-    .catch(() => ({ code: "failed", message: `The server answered with status ${response.status}.` }));
+  const code = response.status >= FIRST_SERVER_ERROR ? "unreachable" : "failed"; // a node would have sent JSON, so this is a proxy
+  const body = await response.json().catch(() => ({ code, message: `The server answered with status ${response.status}.` }));
   if (response.status === UNAUTHORIZED && bearer === token.value) signOut(body.message);
   throw new Failure(body);
 }

@@ -1,6 +1,7 @@
 // The frame around the views: navigation, keys, dialogs and messages.
 import { pending } from "../actions/button.js";
 import { Dialog } from "../components/controls.js";
+import { otherManagers } from "../components/managers.js";
 import { loaded } from "../components/page.js";
 import { notice } from "../components/status.js";
 import { time } from "../components/text.js";
@@ -98,7 +99,7 @@ export function Shell() {
     <div class="shell ${stale && "stale"}">
       <button class="button skip" onClick=${focusView}>Skip to the content</button>
       ${h(Sidebar, { overview: overview.data, path, jump })}
-      <main tabindex="-1">${view}</main>
+      <main tabindex="-1">${stale && path !== "/" && otherManagers(overview.data?.other_managers)}${view}</main>
       ${h(Messages, { stale: overview.data ? stale : "" })}
       ${palette}
       ${confirmation}

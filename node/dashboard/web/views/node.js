@@ -5,7 +5,7 @@ import { meter } from "../components/meter.js";
 import { empty, facts, loaded, notFound, PageHeader, section } from "../components/page.js";
 import { problemList } from "../components/problems.js";
 import { remedyList } from "../components/remedies.js";
-import { badge } from "../components/status.js";
+import { badge, notice } from "../components/status.js";
 import { dotted, tag } from "../components/text.js";
 import { forecast, useWhatIf } from "../components/whatif.js";
 import { duration, label } from "../lib/format.js";
@@ -13,6 +13,7 @@ import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { DiskSection } from "./disk.js";
 import { Instances } from "./instances.js";
+import { shownStatus } from "./nodes.js";
 import { replicaSection } from "./replicas.js";
 
 /** @param {{node: string}} props */
@@ -26,7 +27,7 @@ function details({ version, rtt, via, note, sick, relays, attributes }) {
     ["Round trip", rtt && duration(rtt / 1e9)],
     ["Reached through", via],
     ["Accepts no new instances", sick],
-    ["Note", note],
+    ["Note", note !== sick && note],
     ["Relays connections", relays],
     ["Attributes", html`<div class="row wrap">${tags}</div>`],
   ]);
@@ -53,10 +54,11 @@ export function NodePage({ overview, node }) {
       h(PageHeader, {
         title: node,
         parents: [["Nodes", "#/nodes"]],
-        badge: badge(status),
+        badge: badge(status, shownStatus(member)),
         about: dotted(label(role), address, zone),
-        actions: actionButton(drain(node, status === "draining")),
+        actions: actionButton(drain(node, Boolean(member.drain))),
       }),
+      member.drain && notice(member.drain.safe_to_reboot ? "ok" : "info", `${label(member.drain.message)}.`),
       remedyList(overview.systems, ({ nodes }) => nodes.includes(node)),
       problemList(overview.problems.filter((problem) => problem.node === node || problem.cause?.node === node)),
       html`

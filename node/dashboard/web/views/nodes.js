@@ -7,6 +7,15 @@ import { label } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 
+/** The node calls a drain "draining" until it is undone. @param {Api["Member"]} member */
+export const shownStatus = ({ status, drain }) => (status === "draining" && drain?.safe_to_reboot ? "drained" : status);
+
+/** @param {Api["Member"]} member */
+function memberStatus(member) {
+  const notes = new Set([member.drain?.message, member.sick, member.note]);
+  return html`${status(member.status, shownStatus(member))}<p class="muted note">${dotted(...notes)}</p>`;
+}
+
 /** @param {{overview: Api["Overview"], first?: number}} props */
 export function NodeTable({ overview, first }) {
   const usage = new Map(useQuery("/v1/usage").data?.nodes.map((node) => [node.node, node]));
@@ -22,7 +31,7 @@ export function NodeTable({ overview, first }) {
       urgentFirst(rows),
       [
         ["Node", ({ name, role, zone }) => html`${nodeName(name)}<p class="muted clip">${dotted(label(role), zone)}</p>`],
-        ["Status", ({ condition, sick, note }) => html`${status(condition)}<p class="muted note">${dotted(sick, note)}</p>`],
+        ["Status", memberStatus],
         ["Processor", ({ name }) => meter(usage.get(name), "cpu"), "gauge"],
         ["Memory", ({ name }) => meter(usage.get(name), "memory"), "gauge"],
         ["Disk", ({ name }) => meter(usage.get(name), "disk"), "gauge"],

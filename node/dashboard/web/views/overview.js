@@ -1,6 +1,7 @@
 // The first screen: is all well, and if not, what do I type?
 import { deployedBy, deployment } from "../components/deployment.js";
 import { bounded } from "../components/lists.js";
+import { otherManagers } from "../components/managers.js";
 import { empty, loaded, section, useTitle } from "../components/page.js";
 import { byCause, problemList } from "../components/problems.js";
 import { remedyList } from "../components/remedies.js";
@@ -69,7 +70,8 @@ const RecentEvents = ({ version }) => loaded(useTail("/v1/events", { tail: 5 }, 
 /** @param {{overview: Api["Overview"]}} props */
 export function Overview({ overview }) {
   const { systems, problems, leader } = overview;
-  const [verdict, title] = headline(overview, useStore(connection).state);
+  const { state } = useStore(connection);
+  const [verdict, title] = headline(overview, state);
   useTitle(title);
   const nodes = useQuery("/v1/members").data?.members.filter(({ status }) => status !== "removed");
   const services = systems.reduce((sum, system) => sum + system.services.length, 0);
@@ -102,6 +104,7 @@ export function Overview({ overview }) {
         </div>
       </header>
     `,
+    (!leader || state === "offline" || state === "stale") && otherManagers(overview.other_managers),
     remedyList(systems),
     problemList(urgentProblems(overview), 5),
     systems.map(deployment).filter(Boolean).slice(0, 3),

@@ -4,9 +4,9 @@ import { takeOverService } from "../actions/failover.js";
 import { Charts } from "../components/charts.js";
 import { bounded, list } from "../components/lists.js";
 import { empty, facts, PageHeader, section, tabs } from "../components/page.js";
-import { problemList } from "../components/problems.js";
+import { isAboutData, problemList } from "../components/problems.js";
 import { remedyList } from "../components/remedies.js";
-import { badge, sign } from "../components/status.js";
+import { badge, conditionText, sign } from "../components/status.js";
 import { dotted, muted, nodeName, output } from "../components/text.js";
 import { h, html } from "../lib/html.js";
 import { serviceLabel } from "../lib/labels.js";
@@ -16,7 +16,7 @@ import { EventTable } from "./events.js";
 import { Instances } from "./instances.js";
 import { Logs } from "./logs.js";
 import { Mirror, replicaSection } from "./replicas.js";
-import { Snapshots } from "./snapshots.js";
+import { Snapshots, SnapshotsOfUsedData } from "./snapshots.js";
 
 /** @import { Count } from "../actions/actions.js" */
 
@@ -125,6 +125,7 @@ export function Service({ overview, system, service, tab }) {
   const instances = status?.instances.filter((instance) => instance.service === service) ?? [];
   const replicas = status?.replicas?.filter((replica) => replica.service === service) ?? [];
   const managed = instances.some((instance) => instance.managed);
+  const used = Object.entries(status?.used_data ?? {}).find(([name]) => name === service)?.[1] ?? [];
   const run = instances.find((instance) => !instance.obsolete && instance.run)?.run;
   const graph = useQuery("/v1/graph", { system }).data;
   const described = graph?.services.find(({ name }) => name === service);
@@ -134,9 +135,16 @@ export function Service({ overview, system, service, tab }) {
   function content() {
     if (tab === "logs") return h(Logs, { system, service, instances });
     if (tab === "events") return h(EventTable, { route: "/v1/events", of: { system, service } });
-    if (tab === "snapshots") return h(Snapshots, { system, service });
+    const problems = overview.problems.filter((problem) => problem.system === system && problem.service === service);
+    if (tab === "snapshots") {
+      return [
+        problemList(problems.filter(isAboutData)),
+        (managed || used.length === 0) && h(Snapshots, { system, service, problems }),
+        used.length > 0 && h(SnapshotsOfUsedData, { system, used }),
+      ];
+    }
     return [
-      problemList(overview.problems.filter((problem) => problem.system === system && problem.service === service)),
+      problemList(problems),
       running(instances, replicas, { system, service }),
       status && graph && described && description(described, graph.edges, status),
     ];
@@ -146,7 +154,7 @@ export function Service({ overview, system, service, tab }) {
     h(PageHeader, {
       title: serviceLabel(system, service),
       parents: [[system, systemLink(system)]],
-      badge: state && badge(state.condition),
+      badge: state && badge(state.condition, conditionText(state)),
       about: dotted(
         state && `${state.ready} of ${state.wanted} ready`,
         described?.description ?? described?.shown_type ?? described?.type,
@@ -156,7 +164,12 @@ export function Service({ overview, system, service, tab }) {
     }),
     status && isOut && remedyList([status]),
     tabs(
-      { "": "Overview", logs: "Logs", events: "Events", ...((managed || !state) && { snapshots: "Snapshots" }) },
+      {
+        "": "Overview",
+        logs: "Logs",
+        events: "Events",
+        ...((managed || used.length > 0 || !state) && { snapshots: "Snapshots" }),
+      },
       tab,
       (name) => serviceLink(system, service, name),
     ),

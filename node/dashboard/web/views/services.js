@@ -2,7 +2,7 @@
 import { Search } from "../components/controls.js";
 import { table } from "../components/lists.js";
 import { empty } from "../components/page.js";
-import { status as statusText, urgentFirst } from "../components/status.js";
+import { conditionText, status as statusText, urgentFirst } from "../components/status.js";
 import { muted } from "../components/text.js";
 import { bytes, matches, NONE, percent } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
@@ -39,7 +39,8 @@ export function Services({ status: { system, services, instances, replicas = [] 
     ["Service", ({ name }) => html`<a class="strong" href=${serviceLink(system, name)}>${serviceLabel(system, name)}</a>`],
     [
       "Status",
-      ({ condition, reason }) => html`${statusText(condition)}<p class="muted note">${condition !== "ready" && reason}</p>`,
+      (row) =>
+        html`${statusText(row.condition, conditionText(row))}<p class="muted note">${row.condition !== "ready" && row.reason}</p>`,
     ],
     ["Ready", ({ ready, wanted }) => `${ready} of ${wanted}`],
     ["Version", ({ name }) => versions(name) || muted(NONE), "wide"],

@@ -4,16 +4,33 @@ import { actionButton } from "../actions/button.js";
 import { takeOverService } from "../actions/failover.js";
 import { table } from "../components/lists.js";
 import { empty, loaded, section } from "../components/page.js";
-import { status } from "../components/status.js";
-import { muted, tag, time } from "../components/text.js";
+import { badge, status } from "../components/status.js";
+import { link, muted, tag, time } from "../components/text.js";
 import { bytes, command } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
+import { inLanguage, serviceArgument, serviceLabel } from "../lib/labels.js";
 import { useQuery } from "../lib/query.js";
+import { serviceLink } from "../lib/router.js";
 import { Copies } from "./copies.js";
 import { Timeline } from "./timeline.js";
 
-/** @param {{system: string, service: string}} props */
-export function Snapshots({ system, service }) {
+/** @param {{system: string, used: string[]}} props the volumes and databases of a service */
+export function SnapshotsOfUsedData({ system, used }) {
+  return loaded(useQuery("/v1/snapshots", { system }), (all) => {
+    const kept = Map.groupBy(all, ({ service }) => service);
+    return section(
+      "Snapshots of the data that it uses",
+      table(used, [
+        ["Data", (name) => link(serviceLink(system, name, "snapshots"), serviceLabel(system, name))],
+        ["Newest", (name) => time(kept.get(name)?.find(({ stray }) => !stray)?.at, "No snapshot yet")],
+        ["Kept", (name) => kept.get(name)?.length ?? 0, "number"],
+      ]),
+    );
+  });
+}
+
+/** @param {{system: string, service: string, problems: Api["Problem"][]}} props */
+export function Snapshots({ system, service, problems }) {
   const present = useQuery("/v1/systems")
     .data?.systems.find((each) => each.system === system)
     ?.instances.find((instance) => instance.service === service && !instance.obsolete);
@@ -30,20 +47,22 @@ export function Snapshots({ system, service }) {
       const none = empty(
         "camera",
         "No snapshots yet",
-        'Take a snapshot now, or give the state block an interval: every = "15m".',
-        command(`snapshot ${service}`, system),
+        `Take a snapshot now, or set an interval: ${inLanguage(system, "x-isonomia: {backups: {every: 15m}}", 'state { every = "15m" }')}.`,
+        command(`snapshot ${serviceArgument(system, service)}`, system),
       );
       return [none, copies];
     }
+    /** @param {Api["Snapshot"]} row */
+    const hasLostWrites = (row) => row.service === service && problems.some(({ snapshot }) => snapshot === row.generation);
     const kept = table(
-      snapshots,
+      snapshots.toSorted((a, b) => Number(hasLostWrites(b)) - Number(hasLostWrites(a))),
       [
         [
           "Snapshot",
-          ({ generation, stray }) => html`
-            <span class="row">
-              <strong>${service}@${generation}</strong>
-              ${stray && tag("stray")}
+          (row) => html`
+            <span class="row wrap">
+              <strong>${serviceArgument(system, row.service)}@${row.generation}</strong>
+              ${hasLostWrites(row) ? badge("warning", "lost writes") : row.stray && tag("stray")}
             </span>
           `,
         ],
