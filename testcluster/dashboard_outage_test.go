@@ -30,6 +30,9 @@ const outageShop = `  db: &quick {image: ./image.tar, command: ['exec httpd -f -
   web: {<<: *quick, image: 'localhost:5000/shop:1.0', command: ['echo open > /kept/index.html; exec httpd -f -h /kept'], depends_on: [db], volumes: ["uploads:/kept"],
     x-isonomia: {placement: {nodes: [n2, n3]}, ingress: {host: shop.test, port: 80, tls: "off"}}}
   report: {image: ./image.tar, command: ['echo the report is written'], tmpfs: /data, x-isonomia: {schedule: "0 3 29 2 *"}}
+  broken: {image: ./image.tar, command: ['echo no such report; exit 3'], tmpfs: /data, x-isonomia: {schedule: "0 3 29 2 *", placement: {nodes: [n1]}}}
+  worker: {image: ./image.tar, command: ['echo at work; exec sleep 1000000'], stop_signal: SIGKILL, tmpfs: /data,
+    deploy: {replicas: 2, update_config: {monitor: 1ms}}, x-isonomia: {placement: {nodes: [n1]}}}
 volumes: {orders: , uploads: }
 `
 
@@ -74,6 +77,9 @@ func TestDashboardEndsAnOutage_Long(t *testing.T) {
 	}
 	deployed(t, cli(t, n, "snapshot", "pages", "--system", "wiki"))
 
+	deployed(t, cli(t, n, "alerts", "receiver", "add", "ops", "command", "--", "/bin/true"))
+	deployed(t, cli(t, n, "alerts", "timing", "check=1s", "delay=1s"))
+
 	siteAnswers := func(want string) func() string {
 		return func() string {
 			awaitSite(t, n, "http://shop.test/photo", want)
@@ -91,12 +97,16 @@ func TestDashboardEndsAnOutage_Long(t *testing.T) {
 		"count-registry-requests": func() string { return fmt.Sprint(images.requests.Load()) },
 		"power-off-data-node": func() string {
 			shop.awaitNewestCopied()
+			shop.prints("web", "echo late > /kept/late", "")
 			dataNode.PowerOff()
+			return ""
+		},
+		"power-on-data-node": func() string {
+			dataNode.PowerOn()
 			return ""
 		},
 	}
 	t.Logf("%s", b.run(n, "test/phone.js", "HTTPS=https://"+forwardInto(t, func() *Node { return n }, dashboardHTTPS), "DATA_NODE="+dataNode.Name))
-	dataNode.PowerOn()
 }
 
 // shopImages is a registry at localhost:5000 of a project's node.

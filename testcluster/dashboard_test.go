@@ -22,7 +22,8 @@ import (
 const (
 	dashboardDir    = "../node/dashboard"
 	dashboardMarkup = "<img id=injected src=x>"
-	dashboardHTTPS  = "127.0.0.1:7443"
+	dashboardListen = ":7443"
+	dashboardHTTPS  = "127.0.0.1" + dashboardListen
 	dashboardGate   = binDir + "/gate"
 )
 
@@ -73,7 +74,7 @@ service "broken" {
 func TestDashboard_Long(t *testing.T) {
 	b := newBrowser(t)
 	endsWithoutQuorum := WithoutRule(RuleState)
-	c := real(t, 3, endsWithoutQuorum, WithAgentArgs("--https", dashboardHTTPS, "--attribute", "rack="+dashboardMarkup))
+	c := real(t, 3, endsWithoutQuorum, WithAgentArgs("--https", dashboardListen, "--attribute", "rack="+dashboardMarkup))
 	n := c.Node(0)
 	c.AwaitVoters(3)
 	model := func(text string) string { return writeModel(t, map[string]string{"services.hcl": text}, nil) }

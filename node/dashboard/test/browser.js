@@ -22,13 +22,14 @@ export const launch = () =>
 
 /** Opens a page with an empty cache. Its errors, and its requests to other origins, are added to complaints. */
 export async function open(browser, url, complaints, delay = 0, device = {}) {
-  const page = await browser.newPage({
+  const context = await browser.newContext({
     viewport: { width: 1280, height: 800 },
     reducedMotion: "reduce",
     permissions: ["clipboard-read", "clipboard-write"],
     ...device,
   });
-  page.setDefaultTimeout(PATIENCE_MS);
+  context.setDefaultTimeout(PATIENCE_MS);
+  const page = await context.newPage();
   page.on("pageerror", (error) => complaints.push(error.stack));
   page.on("console", (message) => message.type() === "error" && complaints.push(`${message.text()} ${message.location().url}`));
   page.on(

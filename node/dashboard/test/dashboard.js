@@ -74,8 +74,8 @@ await step("the keyboard leads to logs, which follow and can be searched", async
   await page.keyboard.press("ArrowDown");
   await page.keyboard.press("Enter");
   await see(MARKUP, ".log-line");
-  await cluster("exec", "talker", "--", "sh", "-c", "echo 'a needle (1' >> $SPEECH");
-  await see("a needle", ".log-line");
+  await cluster("exec", "talker", "--", "sh", "-c", "printf 'a \\033[31mneedle\\033[0m (1\\n' >> $SPEECH");
+  await see(/[A-Z][a-z]{2} \d\d \d\d:\d\d:\d\d.*a needle/, ".log-line");
   await page.keyboard.press("/");
   await page.keyboard.type("needle (");
   await see("needle (", "mark");
@@ -84,6 +84,22 @@ await step("the keyboard leads to logs, which follow and can be searched", async
   await eventually(async () =>
     assert.equal(await page.evaluate(() => navigator.clipboard.readText()), "isonomia logs talker --follow"),
   );
+});
+
+await step("four windows with logs stay current, and leave connections for an action", async () => {
+  const others = [];
+  while (others.length < 3) {
+    const other = await page.context().newPage();
+    await other.goto(page.url());
+    await other.locator(".log-line").first().waitFor();
+    others.push(other);
+  }
+  await cluster("exec", "talker", "--", "sh", "-c", "echo 'a needle (2' >> $SPEECH");
+  for (const each of [page, ...others]) await each.locator(".log-line", { hasText: "needle (2" }).waitFor();
+  await button("Restart").click();
+  await see("talker on n", "dialog .plan");
+  await page.keyboard.press("Escape");
+  for (const other of others) await other.close();
 });
 
 await step("a node is clicked away", async () => {
@@ -128,6 +144,22 @@ await step("a snapshot is taken and restored", async () => {
   assert.equal(await inNotes("cat note"), "kept");
 });
 
+await step(
+  "a restore whose answer is lost is not offered again",
+  async () => {
+    await page.route("**/v1/sequence", (route) => route.fetch().then(() => route.abort()), { times: 1 });
+    await button("Restore", page.locator("tr", { hasText: "notes@2" })).click();
+    await see("notes", "dialog .plan");
+    await button("Restore", page.getByRole("dialog")).click();
+    await see("The answer was lost", "dialog [role=alert]");
+    assert.deepEqual(await page.locator("dialog button").allInnerTexts(), ["Close"]);
+    await inspect();
+    await button("Close").click();
+    await cluster("await-settled");
+  },
+  /^Failed to load resource.*sequence/,
+);
+
 await step("a deployment is seen as it runs, and rolled back", async () => {
   await visit(SYSTEM);
   await cluster("deploy", "--yes", "--no-wait", "--why", MARKUP, NEXT_MODEL);
@@ -166,6 +198,7 @@ await step("a node is drained, and all actions are audited", async () => {
   await button("Drain").click();
   await confirm("Drain", `notes from ${node} to`, "is being drained");
   await see("Nothing runs here");
+  await see("Drained, and safe to reboot", "main .notice");
   await cluster("await-settled");
   await button("End drain").click();
   await confirm("End drain", node, "accepts services again");
@@ -241,6 +274,7 @@ await step(
     await see("no leader", "h1");
     await see("This data is stale", ".messages");
     await see("start the missing voters", ".entry");
+    await see(`Dashboard of ${dead}`, "a[href^='https://'][href$=':7443/']");
     await inspect();
     await visit(`${SYSTEM}/services/web`);
     await page.getByRole("button", { name: "Restart", disabled: true }).waitFor();

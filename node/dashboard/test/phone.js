@@ -35,6 +35,21 @@ async function act(verb, plan, result, within) {
   await button("Dismiss", page).tap();
 }
 
+/** With SCREENSHOTS, it checks every page on the phone, and saves its picture. */
+async function tour(name) {
+  if (!SCREENSHOTS) return;
+  const shop = ["", "machines", "services", "images", "ingress", "files", "history"];
+  const services = ["web", "web/logs", "web/events", "web/snapshots", "volume-uploads", "volume-uploads/snapshots", "broken"];
+  for (const path of [
+    ...["", "nodes", `nodes/${DATA_NODE}`, "backups", "alerts", "events", "audit", "systems/ledger/services/postgres"],
+    ...[...shop, ...services.map((each) => `services/${each}`)].map((each) => `systems/shop/${each}`),
+  ]) {
+    await visit(`/${path}`);
+    await inspectScreen(page, "light", PHONE.viewport);
+    await page.screenshot({ path: `${SCREENSHOTS}/${name}-${path.replaceAll("/", "_")}.png`, fullPage: true });
+  }
+}
+
 await step("visitors see the maintenance page until it is ended", async () => {
   await visit("/systems/shop");
   await act("Begin maintenance", "Clients of http://shop.test", "see the maintenance page");
@@ -63,6 +78,30 @@ await step("a job is run, and shows its output and its end", async () => {
   await see("the report is written", ".log-line");
   await see("the last manual run succeeded", ".page-header");
   await inspect("job");
+});
+
+await step("a job that has failed looks failed, here and on the command line", async () => {
+  await visit("/systems/shop/services/broken");
+  await act("Run", "broken starts on n", "broken was started");
+  await see("Failed", ".page-header .badge[data-tone=bad]");
+  await see("1 problem", ".problem-count");
+  await inspect("failed-job");
+  assert.match(await cluster("status", "--system", "shop"), /broken +n\d +failed/);
+  await cluster("stop", "broken", "--system", "shop", "--yes");
+});
+
+await step("a log line names its replica", async () => {
+  await visit("/systems/shop/services/worker/logs");
+  for (const index of [0, 1]) await see(new RegExp(`n1\\[${index}\\].*at work`), ".log-line");
+  await inspect("logs");
+});
+
+await step("a service leads to the snapshots of its volume", async () => {
+  await visit("/systems/shop/services/web");
+  await page.getByRole("link", { name: "Snapshots" }).tap();
+  await page.getByRole("link", { name: "volume uploads" }).tap();
+  await see(/uploads@1.*Restore/, "tr");
+  assert.match(await cluster("snapshots", "web", "--system", "shop"), /isonomia snapshots .*uploads/);
 });
 
 await step("images are listed, and their registry is asked only on request", async () => {
@@ -101,6 +140,7 @@ await step("a replica is promoted, until the primary is on the node that will di
 });
 
 await step("the overview names what brings each system back from a dead node", async () => {
+  await tour("healthy");
   await visit("/");
   await cluster("power-off-data-node");
   await see(`To bring shop back, take over from ${DATA_NODE}`, ".outage");
@@ -110,6 +150,9 @@ await step("the overview names what brings each system back from a dead node", a
   );
   assert.equal(await button("Take over", page.locator(".outage .notice", { hasText: "wiki" })).count(), 0);
   await inspect("overview");
+  await see(/\d+ problems?/, ".problem-count:visible");
+  await tour("outage");
+  await visit("/");
 });
 
 await step(
@@ -121,7 +164,8 @@ await step(
     await see("no acknowledged commit is lost", "dialog .plan");
     await inspect("plan-promotion");
     await button("Take over", dialog()).tap();
-    await see("Took over postgres", ".messages");
+    await see(/Took over postgres. The services of ledger continue on n1/, "dialog");
+    await button("Close", dialog()).tap();
     await see(/ledger.*(Ready|Degraded)/, ".system-card");
     assert.notEqual(await primaryOfLedger(), DATA_NODE);
   },
@@ -165,17 +209,58 @@ await step("a reader learns which role the take-over needs, and sees neither fil
   await see("Only deployers and admins may read the files");
 });
 
-await step("a deployer takes over from the overview, and the site answers again with its data", async () => {
-  await signIn("deployer");
-  await act(
-    "Take over",
-    /volume orders from snapshot.*old[^]*volume uploads from snapshot/,
-    "Took over volume orders and volume uploads",
-  );
-  await cluster("site-answers");
-  await gone("", ".outage");
-  await see("Ready", ".system-card");
-  await inspect("recovered");
+await step(
+  "a deployer takes over from the overview, and the site answers again with its data",
+  async () => {
+    await signIn("deployer");
+    const colleague = await open(browser, DASHBOARD, complaints, 0, PHONE);
+    await button("Take over", colleague.locator(".outage .notice", { hasText: "shop" })).tap();
+    await colleague.locator("dialog .plan", { hasText: "from snapshot" }).waitFor();
+
+    await button("Take over").tap();
+    await see("Take over volume orders and volume uploads of shop", "dialog h2");
+    await see(/volume orders from snapshot.*old[^]*volume uploads from snapshot/, "dialog .plan");
+    await inspect("plan-take-over");
+    await button("Take over", dialog()).tap();
+    await see(/Took over volume orders and volume uploads. The services of shop continue on n\d \([\d.]+\)/, "dialog");
+    await see(/shop.*Ready/, "dialog .system-condition");
+    await inspect("taken-over");
+    await button("Close", dialog()).tap();
+    await cluster("site-answers");
+    await gone("", ".outage");
+    await see("Ready", ".system-card");
+    await inspect("recovered");
+
+    await page.close();
+    page = colleague;
+    await see("nothing left to take over", "dialog");
+    assert.equal(await button("Take over", dialog()).count(), 0);
+    await button("Close", dialog()).tap();
+  },
+  REFUSED_PLAN,
+);
+
+await step("a drained node stays marked while it is off", async () => {
+  await cluster("drain", DATA_NODE, "--yes", "--no-wait");
+  await visit(`/nodes/${DATA_NODE}`);
+  await see("Drained: the node gets no services when it returns", "main .notice");
+  await inspect("drained-and-off");
+  await act("End drain", DATA_NODE, "accepts services again");
+});
+
+await step("when the node returns, its alert ends, and the lost writes lead to their snapshot", async () => {
+  await visit("/alerts");
+  await see(/Node down.*Firing/, "section[aria-label=Open]");
+  await cluster("power-on-data-node");
+  await see("Node down", "section[aria-label=Ended]");
+  await gone("Node down", "section[aria-label=Open]");
+  await inspect("alerts");
+  await visit("/");
+  const problem = page.locator(".entry", { hasText: /Writes lost.*volume uploads/ });
+  await problem.getByRole("link", { name: /^Snapshot \d+$/ }).tap();
+  await see(/uploads@\d+.*Lost writes/, "tbody tr:first-child");
+  await see("isonomia snapshots salvage", ".command");
+  await inspect("lost-writes");
 });
 
 await browser.close();
