@@ -56,6 +56,9 @@ func openStores(dir string, d *diskwatch.Disk, log hclog.Logger) (*stores, error
 		return nil, fmt.Errorf("open raft directory %s: %w: %s is missing or empty, so this server's raft term and vote are lost",
 			dir, ErrDamaged, logFile)
 	}
+	if err := overwriteInPlace(path); err != nil {
+		log.Warn("the log may not be writable while the disk is full", "error", err)
+	}
 	bolt, err := openLog(path)
 	if err != nil {
 		return nil, fmt.Errorf("open raft directory %s: %w", dir, err)

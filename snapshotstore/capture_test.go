@@ -21,15 +21,7 @@ import (
 // volumeOn returns an empty directory on a new file system.
 func volumeOn(t testing.TB, kind string, bytes int64) string {
 	t.Helper()
-	testkit.NeedNamespaces(t)
-	image, at := filepath.Join(t.TempDir(), "image"), t.TempDir()
-	sparse(t, image, bytes, nil)
-	for _, args := range [][]string{{"mkfs." + kind, "-q", image}, {"mount", "-o", "loop", image, at}} {
-		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			testkit.Missing(t, "%s: %v: %s", args[0], err, out)
-		}
-	}
-	t.Cleanup(func() { check(t, unix.Unmount(at, unix.MNT_DETACH)) })
+	at := testkit.MountDisk(t, kind, bytes)
 	check(t, os.Mkdir(at+"/live", 0o700))
 	return at + "/live"
 }

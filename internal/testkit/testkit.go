@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -48,6 +49,21 @@ func MountTmpfs(t testing.TB, dir, options string) string {
 	Check(t, os.NewSyscallError("mount", unix.Mount("tmpfs", dir, "tmpfs", 0, options)))
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) }) // the test may have unmounted it
 	return dir
+}
+
+// MountDisk returns the mount point of a new file system of a kind such as "ext4".
+func MountDisk(t testing.TB, kind string, bytes int64) string {
+	t.Helper()
+	NeedNamespaces(t)
+	image, at := filepath.Join(t.TempDir(), "image"), t.TempDir()
+	Check(t, os.WriteFile(image, nil, 0o600), os.Truncate(image, bytes))
+	for _, args := range [][]string{{"mkfs." + kind, "-q", image}, {"mount", "-o", "loop", image, at}} {
+		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+			Missing(t, "%s: %v: %s", args[0], err, out)
+		}
+	}
+	t.Cleanup(func() { Check(t, unix.Unmount(at, unix.MNT_DETACH)) })
+	return at
 }
 
 // Await polls why until it returns "". After the timeout within, it fails the test with the last reason.
