@@ -155,6 +155,7 @@ soak-%: ## one part, in at most half an hour; make soak-list names them
 	ISONOMIA_SOAK=1 TESTFLAGS="-v $$TESTFLAGS" $(SOAK) $*
 
 soak-mirror: TESTFLAGS := -timeout 5h $(TESTFLAGS)
+soak-operations: TESTFLAGS := -timeout 3h $(TESTFLAGS)
 
 soak-quick: ## each test of the soak, or of PARTS, once with few seeds; agents run under the race detector
 	@$(INSTALL) race $(PARTS:%=soak-%)
