@@ -61,6 +61,28 @@ func RestartingByHand(parse config.Parser, s *state.State, in state.Intent, what
 	})
 }
 
+// UndoingRestarts returns the plan that keeps the running instances which the generations from first on were to replace. ok is false unless that plan
+// keeps the predecessor of the instance refused.
+func UndoingRestarts(parse config.Parser, s *state.State, in state.Intent, first uint64, refused state.Instance) (p diff.Plan, ok bool) {
+	instances := s.SystemInstances(in.System)
+	running := map[state.Slot]state.InstanceSpec{}
+	for _, r := range instances {
+		if r.Obsolete && r.Phase == state.Active && r.First < first && r.Last+1 >= first {
+			running[r.Slot()] = r.InstanceSpec
+		}
+	}
+	p, diags := replan(parse, s, in, func(again *Compose) {
+		for _, r := range instances {
+			if old, isReplaced := running[r.Slot()]; isReplaced && !r.Obsolete {
+				again.Prefer = append(again.Prefer, old)
+			} else if !r.Obsolete {
+				again.Prefer = append(again.Prefer, r.InstanceSpec)
+			}
+		}
+	})
+	return p, !diags.HasErrors() && slices.ContainsFunc(p.Added, func(r state.InstanceSpec) bool { return r.Key == running[refused.Slot()].Key })
+}
+
 func withRestartingDependents(m *config.Model, services []string) []string {
 	return withDependents(m, services, func(s *config.Service) []string { return s.RestartWith })
 }

@@ -317,6 +317,7 @@ func (d *decision) system(name string) {
 	switch {
 	case in.Abort != "" && !in.Outcome.Final():
 		d.rollback(in, state.Aborted, "aborted by "+in.Abort, state.Fault{})
+	case d.rollBackRefusedRestart(sys, in, failed):
 	case len(failed) > 0 && !in.Outcome.Final():
 		d.failure(sys, in, failed)
 	case in.Outcome == state.Settled && slices.ContainsFunc(failed, isFailedService): // as after its node was down for a moment

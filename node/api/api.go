@@ -603,6 +603,14 @@ type WatchEvent struct {
 	WayBack string `json:"way_back,omitempty"`
 	// AwaitedNodes names the nodes that are down or sick, if the system's newest generation can do nothing more without them.
 	AwaitedNodes []string `json:"awaited_nodes,omitempty"`
+	// RefusedRestarts lists the restarts of the intent's services that were rolled back before they stopped anything.
+	RefusedRestarts []RefusedRestart `json:"refused_restarts,omitempty"`
+}
+
+// RefusedRestart is a restart whose new instances could not be prepared, for example on a full disk. The old instances keep running.
+type RefusedRestart struct {
+	Generation uint64 `json:"generation"`
+	Why        string `json:"why"`
 }
 
 // LogLine is one line of GET /v1/logs?system=&service=&node=&tail=N&follow=1&since=RFC3339.

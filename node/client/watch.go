@@ -96,8 +96,9 @@ func (w *deploymentWatcher) handleEvent(ev api.WatchEvent) bool {
 	over := ev.Done || w.d.Until != nil && w.d.Until(ev)
 	if len(w.d.Services) > 0 {
 		ev.Status = filterStatusByServices(ev.Status, w.d.Services)
-		enough, _ := servicesSettled(ev.Status, w.d.Generation)
-		over = over || enough
+		enough, failed := servicesSettled(ev.Status, w.d.Generation)
+		mayBeRolledBack := failed != nil && !failed.Job && w.d.Kind == api.KindRestart && ev.Outcome == api.OutcomeRunning // the leader has yet to decide
+		over = over || enough && !mayBeRolledBack || w.refusalIn(ev) != nil
 	}
 	for i := range ev.Status.Instances {
 		if in := &ev.Status.Instances[i]; in.Phase == api.PhaseFailed || in.Phase == api.PhaseLost && w.failed == nil {
@@ -129,7 +130,20 @@ func servicesSettled(s api.Status, generation uint64) (over bool, failed *api.In
 	return !isOnTrial && !slices.ContainsFunc(s.Services, func(svc api.ServiceStatus) bool { return !svc.Settled }), nil
 }
 
+// refusalIn returns an error if the watched change is a restart that was rolled back.
+func (w *deploymentWatcher) refusalIn(ev api.WatchEvent) error {
+	for _, refused := range ev.RefusedRestarts {
+		if refused.Generation == w.d.Generation {
+			return &api.Error{Code: api.CodeFailed, Message: appendReason("the restart was refused, and nothing was stopped", refused.Why), Hint: "see isonomia status"}
+		}
+	}
+	return nil
+}
+
 func (w *deploymentWatcher) serviceChangeError() error {
+	if err := w.refusalIn(w.last); err != nil {
+		return err
+	}
 	over, failed := servicesSettled(w.last.Status, w.d.Generation)
 	lost := slices.IndexFunc(w.last.Status.Instances, func(in api.Instance) bool { return in.Phase == api.PhaseLost && !in.Dispensable })
 	switch endedWithout := !over && w.last.Done; {

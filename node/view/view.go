@@ -235,6 +235,9 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 	if g.Outcome != "" && g.Number != s.Systems.At(g.System).Generation { // the newest one also shows later trouble
 		e.Outcome, e.Continued = string(g.Outcome), false
 	}
+	if _, wasRefused := state.RollbackOfRestart(s, g); wasRefused {
+		e.Outcome = string(state.RolledBack)
+	}
 	if shown := Prepare(s, g.System, e.Why); shown != e.Why { // Why is as it is stored, so that programs read the same history after an upgrade
 		e.ShownWhy = shown
 	}
@@ -244,6 +247,16 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 // Watched returns an intent of a system by its number; 0 is the newest.
 func Watched(s *state.State, system string, number uint64) (state.Intent, bool) {
 	return s.Intent(system, cmp.Or(number, s.Systems.At(system).Intent))
+}
+
+// RefusedRestarts returns the restarts of an intent that were rolled back before they stopped anything, the newest first.
+func RefusedRestarts(s *state.State, in state.Intent) (all []api.RefusedRestart) {
+	for g, kept := s.Generation(in.System, in.Last); kept && g.Intent == in.Number; g, kept = s.Generation(in.System, g.Number-1) {
+		if rollback, wasRefused := state.RollbackOfRestart(s, g); wasRefused {
+			all = append(all, api.RefusedRestart{Generation: g.Number, Why: Prepare(s, in.System, rollback.Why)})
+		}
+	}
+	return all
 }
 
 // IsOver reports whether an intent, and its rollback if there is one, are finished.

@@ -110,7 +110,7 @@ func (n *Observer) status(s *state.State, system string, seen map[string]agent.O
 func (n *Observer) WatchEvent(ctx context.Context, s *state.State, system string, number uint64) api.WatchEvent {
 	in, ok := view.Watched(s, system, number)
 	ev := api.WatchEvent{Status: n.status(s, system, n.observeAll(ctx, s, view.Listed(s, system)), true), Outcome: string(in.Outcome), Why: view.Prepare(s, system, in.Reason),
-		Service: in.Failed.Service, Node: in.Failed.Node, Output: in.Failed.Output, Done: view.IsOver(s, system, number)}
+		Service: in.Failed.Service, Node: in.Failed.Node, Output: in.Failed.Output, Done: view.IsOver(s, system, number), RefusedRestarts: view.RefusedRestarts(s, in)}
 	if !ok && s.Systems.At(system).Intent < number {
 		ev.Outcome = string(state.Running) // this node has not seen it yet
 	}
