@@ -363,6 +363,7 @@ func mayRollBack(sys state.System, in state.Intent) bool {
 }
 
 // unprepared rolls a deployment back if a sick node does not prepare its instances. A sick node may be unable to report the failure.
+// A node whose disk is only full can, and may need long to prepare the very deployment that frees space.
 func (d *decision) unprepared(sys state.System, in state.Intent) bool {
 	if !mayRollBack(sys, in) {
 		return false
@@ -372,7 +373,7 @@ func (d *decision) unprepared(sys state.System, in state.Intent) bool {
 	}
 	for _, r := range append(d.s.InstancesIn(sys.Name, state.Planned), d.reloading(sys.Name)...) {
 		n := d.s.Nodes.At(r.Node)
-		if r.Obsolete || r.Halted != "" || n.Sick == "" || n.Down {
+		if r.Obsolete || r.Halted != "" || !n.MayMissChanges() || n.Down {
 			continue
 		}
 		if !d.hasConditionLasted(fmt.Sprintf("unprepared/%d/%s", sys.Generation, r.Key), SickPatience) {

@@ -90,6 +90,11 @@ func TestSickWhilePreparing(t *testing.T) {
 	c.Deploy(text)
 	c.Sick("n1", diskFull)
 	view := reconcile.View{Self: "id-n2", Silent: map[string]time.Duration{"id-n1": 0, "id-n2": 0}}
+	_, mem, _ := reconcile.Decide(c.S, view, reconcile.Memory{}, modeltest.Epoch)
+	if cmds, _, _ := reconcile.Decide(c.S, view, mem, modeltest.Epoch.Add(time.Hour)); kinds(cmds) != "" || len(state.AwaitedNodes(c.S, "default")) > 0 {
+		t.Fatalf("a node that can still report is given up: %s", kinds(cmds))
+	}
+	c.Sick("n1", diskFull+state.SickLogFull)
 	cmds, mem, wake := reconcile.Decide(c.S, view, reconcile.Memory{}, modeltest.Epoch)
 	if kinds(cmds) != "" || !wake.Equal(modeltest.Epoch.Add(reconcile.DownAfter)) {
 		t.Fatalf("at first: %s, wake %v", kinds(cmds), wake)

@@ -20,3 +20,11 @@ func (n Node) HasBrokenDisk() bool {
 
 // IsDiskFull reports whether a value of Node.Sick says that the disk is full.
 func IsDiskFull(sick string) bool { return strings.HasPrefix(sick, SickFull) }
+
+// SickLogFull ends the message of a full disk if not even the cluster's log can be written to it.
+const SickLogFull = ", with no room for the cluster's log"
+
+// MayMissChanges reports whether the node's disk may keep it from seeing a new State, and so from reporting that it cannot follow.
+func (n Node) MayMissChanges() bool {
+	return n.Sick != "" && (!IsDiskFull(n.Sick) || strings.HasSuffix(n.Sick, SickLogFull))
+}

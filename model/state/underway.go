@@ -60,7 +60,7 @@ func AwaitedNodes(s *State, system string) []string {
 	for r := range unfinishedInstances(s, system) {
 		if node := deadNodeAwaitedBy(s, r, map[string]bool{}); node != "" {
 			names[s.NodeName(node)] = true
-		} else if n := s.Nodes.At(r.Node); r.Phase == Planned && n.Sick != "" {
+		} else if n := s.Nodes.At(r.Node); r.Phase == Planned && n.MayMissChanges() {
 			names[n.Name] = true
 		} else if canAdvance(s, r) {
 			return nil

@@ -31,7 +31,7 @@ func (a *Agent) snapshotDataBeforeUpdate(ctx context.Context, s *state.State, r,
 		return err
 	}
 	mayPass := func() bool {
-		return err != nil && !snapgroup.IsOverBudget(err) && !errors.Is(err, context.DeadlineExceeded)
+		return err != nil && !snapgroup.IsOverBudget(err) && !disk.IsFull(err) && !errors.Is(err, context.DeadlineExceeded)
 	}
 	for try := 1; try < optionalSnapshotTries && mayPass() && ctx.Err() == nil; try++ {
 		wait.For(ctx, stopRetry)

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -63,6 +64,8 @@ type health struct {
 func (was health) after(c check, dir string, now time.Time) health {
 	h := c.diagnose(dir, was.problem == full)
 	switch {
+	case h.problem == full && h.noWrites && !strings.HasSuffix(was.text, state.SickLogFull):
+		return h
 	case h.problem == was.problem && h.problem != none:
 		was.wellAt, was.noWrites = time.Time{}, h.noWrites
 		return was
@@ -95,13 +98,21 @@ func (c check) diagnose(dir string, wasFull bool) health {
 	case c.stall > stallLimit:
 		return health{problem: stalling, text: fmt.Sprintf("disk stalls: a write at %s has taken more than %v", dir, stallLimit), noWrites: true}
 	case c.FileSystem().LacksInodes() || lack.Inodes > 0 && lack.Bytes == 0:
-		return health{problem: full, text: fmt.Sprintf("%s: %d inodes free of %d at %s", state.SickFull, c.InodesFree, c.Inodes, dir), noWrites: c.logIsFull}
+		return c.fullHealth(fmt.Sprintf("%d inodes free of %d at %s", c.InodesFree, c.Inodes, dir))
 	case IsFull(c.err) || lack.Bytes > 0:
-		return health{problem: full, text: fmt.Sprintf("%s: %s free of %s at %s", state.SickFull, units.Bytes(c.Free), units.Bytes(c.Size), dir), noWrites: c.logIsFull}
+		return c.fullHealth(fmt.Sprintf("%s free of %s at %s", units.Bytes(c.Free), units.Bytes(c.Size), dir))
 	case c.err != nil:
 		return health{problem: failing, text: fmt.Sprintf("%s at %s: %s", state.SickFails, dir, errnoText(c.err)), noWrites: true}
 	}
 	return health{}
+}
+
+func (c check) fullHealth(whatIsFree string) health {
+	h := health{problem: full, text: state.SickFull + ": " + whatIsFree, noWrites: c.logIsFull}
+	if c.logIsFull {
+		h.text += state.SickLogFull
+	}
+	return h
 }
 
 // errnoText returns the system's text for an error, without the name of the call.

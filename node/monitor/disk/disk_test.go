@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
@@ -33,7 +34,7 @@ func TestHealth(t *testing.T) {
 		"less":             {with(func(l *check) { l.Free = 49 * mb }), "disk full: 49.0 MB free of 1.0 GB at /d", raftfsm.Reluctant},
 		"few inodes":       {with(func(l *check) { l.InodesFree = 99 }), "disk full: 99 inodes free of 10000 at /d", raftfsm.Reluctant},
 		"no space at all":  {with(func(l *check) { l.Free, l.err = 0, fmt.Errorf("x: %w", syscall.ENOSPC) }), "disk full: 0 B free of 1.0 GB at /d", raftfsm.Reluctant},
-		"none for the log": {with(func(l *check) { l.Free, l.logIsFull = 0, true }), "disk full: 0 B free of 1.0 GB at /d", raftfsm.Unable},
+		"none for the log": {with(func(l *check) { l.Free, l.logIsFull = 0, true }), "disk full: 0 B free of 1.0 GB at /d, with no room for the cluster's log", raftfsm.Unable},
 		"quota":            {with(func(l *check) { l.err = syscall.EDQUOT }), "disk full: 500.0 MB free of 1.0 GB at /d", raftfsm.Reluctant},
 		"read-only":        {with(func(l *check) { l.ReadOnly = true }), "disk read-only at /d", raftfsm.Unable},
 		"made read-only":   {with(func(l *check) { l.err = &os.PathError{Err: syscall.EROFS} }), "disk read-only at /d", raftfsm.Unable},
@@ -84,7 +85,7 @@ func TestSickIsSteady(t *testing.T) {
 	if h.fitness() != raftfsm.Fit || look(49*mb, 0, nil) == "" || h.fitness() != raftfsm.Reluctant {
 		t.Error("full")
 	}
-	if h = h.after(check{Space: Space{Size: 1000 * mb}, logIsFull: true}, "/d", now); h.fitness() != raftfsm.Unable {
+	if h = h.after(check{Space: Space{Size: 1000 * mb}, logIsFull: true}, "/d", now); h.fitness() != raftfsm.Unable || !(state.Node{Sick: h.text}).MayMissChanges() {
 		t.Error("that the log is full too does not count")
 	}
 }
