@@ -46,7 +46,10 @@ func (d *randomDriver) playFullDisk(step randomops.Step) (outcomes []randomops.O
 			continue
 		}
 		one, err := d.typeCommands(randomops.Step{Commands: []randomops.Command{c}}, i == 0 && f.MustSucceed(c))
-		if outcomes = append(outcomes, one...); err != nil {
+		if outcomes = append(outcomes, one...); err == nil && i == 0 {
+			err = Poll(settleTimeout, d.leavesNothingDown)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -56,6 +59,18 @@ func (d *randomDriver) playFullDisk(step randomops.Step) (outcomes []randomops.O
 		return err
 	})
 	return outcomes, err
+}
+
+// leavesNothingDown checks that a command on the full disk has stopped only what it was meant to stop.
+func (d *randomDriver) leavesNothingDown() error {
+	status, err := d.c.Up()[0].API().Status(d.t.Context(), randomops.System, true)
+	for _, in := range status.Instances {
+		runs := func(other Instance) bool { return other.Service == in.Service && other.PID != 0 }
+		if slices.Contains(randomops.Services, randomops.Service(in.Service)) && !in.Obsolete && in.StoppedBy == "" && !slices.ContainsFunc(status.Instances, runs) {
+			return fmt.Errorf("%s stays down on the full disk: %s %s", in.Service, in.Phase, in.Reason)
+		}
+	}
+	return err
 }
 
 func (d *randomDriver) isNamedAsFiller(n *Node, f randomops.Fill) error {

@@ -3,6 +3,7 @@
 package testcluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -19,6 +21,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -144,6 +147,50 @@ func TestFullDisk_Long(t *testing.T) {
 	if e := events(t, now); !noted(e, leader.Name, "sick", said) || !noted(e, leader.Name, "well", "the disk is healthy again") {
 		t.Errorf("events: %v", e)
 	}
+}
+
+// keepFilling takes all space that is free on a node's disk or becomes free, until the returned function gives it back.
+func keepFilling(t *testing.T, n *Node) (empty func()) {
+	f, err := os.Create(filepath.Join(n.DataDir(), "filler"))
+	succeeded(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	var filler sync.WaitGroup
+	filler.Go(func() {
+		for block := make([]byte, 64<<10); ctx.Err() == nil; {
+			if _, err := f.Write(block); err != nil {
+				wait.For(ctx, 10*time.Millisecond)
+			}
+		}
+	})
+	empty = sync.OnceFunc(func() {
+		stop()
+		filler.Wait()
+		succeeded(t, errors.Join(f.Close(), os.Remove(f.Name())))
+	})
+	t.Cleanup(empty)
+	return empty
+}
+
+// A service with much data of its own looks like the one that fills the disk. It could not start again, so its restart must not stop it.
+func TestRestartOnAFullDisk_Long(t *testing.T) {
+	c := real(t, 1, WithDisk(96<<20))
+	n := c.Node(0)
+	deployed(t, n.Deploy(Model{Services: []Service{{Name: "db", Exclusive: true}, {Name: "web"}}}))
+	c.AwaitSettled(smokeTimeout, 1)
+	succeeded(t, os.WriteFile(filepath.Join(n.DataDir(), "state/default/db/ballast"), make([]byte, 8<<20), 0o644))
+	pid, empty := pidOn(t, n, "db"), keepFilling(t, n)
+	awaitSick(t, n, n.Name, "disk full: ")
+
+	if r := cli(t, n, "restart", "db"); r.Code != ExitFailed || !strings.Contains(r.Stderr, "the restart was refused") || pidOn(t, n, "db") != pid {
+		t.Fatalf("restart: exit %d: %s%s", r.Code, r.Stdout, r.Stderr)
+	}
+	deployed(t, cli(t, n, "stop", "web")) // it does not wait for the restart
+	empty()
+	deployed(t, cli(t, n, "start", "web"))
+	if pidOn(t, n, "db") != pid {
+		t.Error("the refused restart has happened later")
+	}
+	deployed(t, cli(t, n, "restart", "db"))
 }
 
 // TestBrokenDisk_Long: a leader whose disk takes no more writes, because it was made read-only or broke, or because it stalls, is

@@ -7,7 +7,9 @@ const (
 	maxNodeReserveInodes = 1000
 
 	// SpareParts is the number of equal parts in which a node sets spare space aside, and gives it up on a full disk.
-	SpareParts         = 8
+	SpareParts = 8
+	// PartsOfStart is how many of them are enough to start a container.
+	PartsOfStart       = 2
 	maxSparePartBytes  = 1 << 20
 	maxSparePartInodes = 32
 	maxLogAheadBytes   = 8 << 20
@@ -58,13 +60,19 @@ func (f FileSystem) LacksInodes() bool {
 	return lack.Inodes > 0 && float64(lack.Inodes)/float64(reserve.Inodes) > float64(lack.Bytes)/float64(max(reserve.Bytes, 1))
 }
 
-// SparePart returns the size of one of the SpareParts. Two parts are enough to start a container.
+// SparePart returns the size of one of the SpareParts.
 func (f FileSystem) SparePart() Amount {
 	return Amount{min(f.Size.Bytes/400, maxSparePartBytes), min(f.Size.Inodes/400, maxSparePartInodes)}
 }
 
 // IsExhausted reports whether so little is free that even the few small files of a container's start may not fit.
-func (f FileSystem) IsExhausted() bool { return f.Lack(f.SparePart().Plus(f.SparePart())) != Amount{} }
+func (f FileSystem) IsExhausted() bool { return f.Lack(f.Spare(PartsOfStart)) != Amount{} }
+
+// Spare returns the size of so many of the SpareParts.
+func (f FileSystem) Spare(parts int64) Amount {
+	part := f.SparePart()
+	return Amount{parts * part.Bytes, parts * part.Inodes}
+}
 
 // LogAhead returns how many bytes the file of the raft log keeps allocated beyond its end. That is enough for some ten thousand entries.
 func (f FileSystem) LogAhead() int64 { return min(f.Size.Bytes/100, maxLogAheadBytes) }

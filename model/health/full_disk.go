@@ -38,20 +38,27 @@ type FullDisk struct {
 // Largest returns the files that are worth naming: the largest, and all others that take a tenth of the disk. The largest alone may be a volume that
 // has always been that large.
 func (d FullDisk) Largest() []ServiceFiles {
-	size := func(a budget.Amount) int64 {
-		if d.LacksInodes() {
-			return a.Inodes
-		}
-		return a.Bytes
-	}
 	all := slices.DeleteFunc(slices.Clone(d.Files), func(f ServiceFiles) bool { return !d.IsFilledBy(f.Amount) })
-	slices.SortStableFunc(all, func(a, b ServiceFiles) int { return cmp.Compare(size(b.Amount), size(a.Amount)) })
+	slices.SortStableFunc(all, func(a, b ServiceFiles) int { return cmp.Compare(d.lackingPart(b.Amount), d.lackingPart(a.Amount)) })
 	for i, f := range all {
-		if i > 0 && size(f.Amount) < size(d.Size)/10 {
+		if i > 0 && !d.IsLargePart(f.Amount) {
 			return all[:i]
 		}
 	}
 	return all
+}
+
+// IsLargePart reports whether files take a tenth of the disk.
+func (d FullDisk) IsLargePart(files budget.Amount) bool {
+	return d.lackingPart(files) >= d.lackingPart(d.Size)/10
+}
+
+// lackingPart returns the bytes or the inodes, whichever the disk lacks.
+func (d FullDisk) lackingPart(a budget.Amount) int64 {
+	if d.LacksInodes() {
+		return a.Inodes
+	}
+	return a.Bytes
 }
 
 // checkFullDisk names the services whose files fill a node's disk, and returns the hint for the node's own problem. Every user may read that problem,
@@ -92,7 +99,7 @@ func (e *problemChecker) describeFiles(f ServiceFiles) (what, remedy, command st
 	what, remedy = "the files of "+f.Service+" take", "enlarge the disk, or delete what you do not need from "+PlainText(f.Path, maxAlertTextBytes)
 	for _, r := range instances {
 		for _, key := range append(e.s.UsersOf(r.InstanceSpec), r.Key) {
-			if user := e.s.Instances.At(key); user.Phase == state.Active && user.Spec.Launch.Container.Enabled {
+			if user := e.s.Instances.At(key); user.Phase == state.Active && e.seen.Instances[key].Running && user.Spec.Launch.Container.Enabled {
 				return what, remedy, "isonomia exec " + user.Service + " sh"
 			}
 		}

@@ -44,3 +44,17 @@ func TestWhatFillsADisk(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyARunningContainerIsSuggestedForExec(t *testing.T) {
+	c := modeltest.NewCluster(t, 1)
+	c.Run(modeltest.Service("web", ""))
+	web := c.Instance("web")
+	web.Spec.Launch.Container.Enabled = true
+	c.S.Instances = c.S.Instances.Set(web.Key, web)
+	for isRunning, want := range map[bool]string{true: "isonomia exec web sh", false: "isonomia df"} {
+		e := problemChecker{s: c.S, seen: Observations{Instances: map[string]Instance{web.Key: {Running: isRunning}}}}
+		if _, _, command := e.describeFiles(ServiceFiles{System: "default", Service: "web", Kind: FilesOfData}); command != want {
+			t.Errorf("running: %t: status suggests %s", isRunning, command)
+		}
+	}
+}

@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"slices"
+
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -16,4 +18,17 @@ func IsLayerReplaced(s *state.State, node, system, service, name string) bool {
 		hasSuccessor = hasSuccessor || r.Node == node && !r.Obsolete
 	}
 	return hasSuccessor
+}
+
+// LayersToReplace returns the names of the writable layers on a node that IsLayerReplaced will report once their containers have stopped.
+func LayersToReplace(s *state.State, node, system string) (names []string) {
+	for _, old := range s.SystemInstances(system) {
+		name, all := diff.LayerDirName(old.InstanceSpec), s.ServiceInstances(system, old.Service)
+		keepsIt := func(r state.Instance) bool { return !r.Obsolete && diff.LayerDirName(r.InstanceSpec) == name }
+		isSuccessor := func(r state.Instance) bool { return !r.Obsolete && r.Node == node }
+		if old.Node == node && name != "" && !slices.ContainsFunc(all, keepsIt) && slices.ContainsFunc(all, isSuccessor) {
+			names = append(names, name)
+		}
+	}
+	return names
 }

@@ -17,13 +17,25 @@ func HasStopsDue(s *state.State, node, system string) bool {
 	return false
 }
 
-// ReplacesRunningProgram reports whether a new instance takes the place of a program that works on the same node, in an update, a rollback or a
+// ReplacedPrograms returns the sorted keys of the working programs on its node whose place a new instance takes in an update, a rollback or a
 // restart. A failover is not such a change, since the program may depend on what is gone.
-func ReplacesRunningProgram(s *state.State, r state.Instance) bool {
+func ReplacedPrograms(s *state.State, r state.Instance) (keys []string) {
 	g, _ := s.Generation(r.System, r.First)
-	works := func(old state.Instance) bool {
-		return old.Obsolete && old.Node == r.Node && old.Phase == state.Active && !old.Trial
+	if !slices.Contains([]string{state.KindDeploy, state.KindRollback, state.KindAuto, state.KindRestart}, g.Kind) || !types.Runs(r.Spec.Type) {
+		return nil
 	}
-	return slices.Contains([]string{state.KindDeploy, state.KindRollback, state.KindAuto, state.KindRestart}, g.Kind) && types.Runs(r.Spec.Type) &&
-		slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), works)
+	for _, old := range s.ServiceInstances(r.System, r.Service) {
+		if old.Obsolete && old.Node == r.Node && old.Phase == state.Active && !old.Trial {
+			keys = append(keys, old.Key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
+
+// IsCommanded reports whether a step carries out a change such as a deployment or a restart, unlike a repair, which may repeat for ever.
+func IsCommanded(s *state.State, r state.Instance, kind StepKind) bool {
+	g, _ := s.Generation(r.System, r.First)
+	isFirstStart := kind == StepStart && r.Retry == 0 && r.OnDemand == nil && state.IsAdjustment(g.Kind)
+	return Deployed(s, r) || isFirstStart || kind == StepSave && r.Obsolete
 }

@@ -11,11 +11,11 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/budget"
+	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 )
 
@@ -49,45 +49,65 @@ func (i *instances) makeRoomForStep(ctx context.Context, kind reconcile.StepKind
 		i.deleteReplacedLayersThatFillDisk(ctx, r.System)
 	}
 	purpose := disk.ForRepair
-	if reconcile.Deployed(i.cfg.Replica.State(), r) || r.Obsolete && kind == reconcile.StepSave {
+	if reconcile.IsCommanded(i.cfg.Replica.State(), r, kind) {
 		purpose = disk.ForCommand
 	}
 	disk.ReleaseSpare(i.cfg.Dir, purpose)
 }
 
 // checkRoomToReplace refuses to end a running service if neither its successor nor the service itself could start afterwards: the disk has no
-// room, and something that stays takes all that is freed.
-func (i *instances) checkRoomToReplace(ctx context.Context, s *state.State, r state.Instance) error {
-	system, _ := i.fullDisk()
-	if !system.IsExhausted() || !reconcile.ReplacesRunningProgram(s, r) || i.replacesWhatFillsDisk(ctx, s, r.System, system) {
+// room, and another program takes all that is freed. To tell the service from other programs, it is paused while freed space is watched.
+func (a *Agent) checkRoomToReplace(ctx context.Context, s *state.State, r state.Instance) error {
+	i := a.instances
+	if _, isFull := i.fullDisk(); !isFull {
 		return nil
 	}
-	defer i.layers.freeing.Lock("")()
-	disk.ReleaseSpare(i.cfg.Dir, disk.ForRepair)
-	if wait.Retry(ctx, refillTime, fullDiskPoll, func() bool {
-		system, _ = i.fullDisk()
-		return system.Lack(system.SparePart()) != budget.Amount{}
-	}) {
+	replaced := reconcile.ReplacedPrograms(s, r)
+	if len(replaced) == 0 || i.keepsRoomForStart(ctx) || a.replacesLargestLayer(ctx, s, r.System) {
+		return ctx.Err()
+	}
+	i.layers.probing.Lock()
+	defer i.layers.probing.Unlock()
+	isTaken := true
+	_, err := a.whileFrozen(ctx, nil, replaced, func(time.Time) {
+		disk.ReleaseSpare(i.cfg.Dir, disk.ForRepair)
+		isTaken = i.runsShortOf(ctx, 1)
+	})
+	if err == nil && isTaken {
 		return stays{fmt.Errorf("the disk of %s is full, so the service keeps running as it is: it could not start again. isonomia status shows how to free space", i.cfg.Name)}
 	}
-	return ctx.Err()
+	return cmp.Or(err, ctx.Err())
 }
 
-// replacesWhatFillsDisk reports whether a deployment ends a program that can write to files that fill the disk.
-func (i *instances) replacesWhatFillsDisk(ctx context.Context, s *state.State, ofSystem string, system budget.FileSystem) bool {
-	for _, old := range s.SystemInstances(ofSystem) {
-		if old.Node != i.cfg.Node || !old.Obsolete {
-			continue
+func (i *instances) keepsRoomForStart(ctx context.Context) bool {
+	i.layers.probing.RLock()
+	defer i.layers.probing.RUnlock()
+	return !i.runsShortOf(ctx, budget.PartsOfStart)
+}
+
+// runsShortOf watches the disk for a while, and reports whether it ever has less free than so many parts of the spare space.
+func (i *instances) runsShortOf(ctx context.Context, parts int64) bool {
+	return wait.Retry(ctx, refillTime, fullDiskPoll, func() bool {
+		system, _ := i.fullDisk()
+		return system.Lack(system.Spare(parts)) != budget.Amount{}
+	})
+}
+
+// replacesLargestLayer reports whether a deployment deletes a writable layer that status names as the cause of the full disk. It measures all
+// files only if it must, since that can take minutes.
+func (a *Agent) replacesLargestLayer(ctx context.Context, s *state.State, ofSystem string) bool {
+	system, _ := a.instances.fullDisk()
+	d := health.FullDisk{FileSystem: system}
+	for _, name := range plan.LayersToReplace(s, a.cfg.Node, ofSystem) {
+		dir := filepath.Join(a.instances.dir.writableLayersDir(), name)
+		size := measureFiles(ctx, dir, d.IsLargePart)
+		if d.IsLargePart(size) {
+			return true
 		}
-		dirs := []string{i.dir.serviceDataDir(old.InstanceSpec), i.instanceWithWritableLayer(s, old).LayerDir}
-		for _, on := range old.DependsOn {
-			if d, ok := s.Dependency(on); ok && d.Node == old.Node && !types.Runs(d.Spec.Type) {
-				dirs = append(dirs, cmp.Or(d.Spec.HostPath, i.dir.serviceDataDir(d.InstanceSpec)))
-			}
+		if d.IsFilledBy(size) && d.Files == nil {
+			d.Files = a.ServiceFiles(ctx)
 		}
-		if slices.ContainsFunc(dirs, func(dir string) bool {
-			return disk.Same(dir, i.cfg.Dir) && system.IsFilledBy(measureFiles(ctx, dir, system.IsFilledBy))
-		}) {
+		if slices.ContainsFunc(d.Largest(), func(f health.ServiceFiles) bool { return f.Path == dir }) {
 			return true
 		}
 	}

@@ -19,7 +19,7 @@ func (a *Agent) prepareHooks() []hook {
 		{"release ports", a.releasePorts},
 		{"await deletion", a.Garbage.awaitDeletion},
 		{"delete discarded data", a.Garbage.deleteDiscardedBeforeChecks},
-		{"check room", a.instances.checkRoomToReplace},
+		{"check room", a.checkRoomToReplace},
 		{"check programs", a.Lacks.check},
 		{"read secrets", a.instances.readSecrets},
 		{"check rights", a.instances.checkRights},

@@ -59,7 +59,8 @@ type layerCleanup struct {
 	failures atomic.Int64 // of deletions, since the last success
 	retrying atomic.Bool  // the timer for the next try runs
 	retries  atomic.Int64
-	freeing  locks.ByName // held while space is freed on a full disk: by system, or "" for spare files
+	freeing  locks.ByName // by system: held while layers are deleted on a full disk
+	probing  sync.RWMutex // held while spare space is freed to see who takes it; readers must not mistake that space for room
 	borrowed locks.ByName // by diff.LayerDirName: see RunInStoppedContainer
 }
 
