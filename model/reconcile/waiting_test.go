@@ -135,6 +135,25 @@ func TestDeploymentsWithADeadNode(t *testing.T) {
 	c.Settle()
 }
 
+func TestAdaptationOnADeadNodeDelaysNoDeployment(t *testing.T) {
+	t.Parallel()
+	for model, want := range map[string]state.Outcome{threeServices("1", "1", "2"): state.Settled, threeServices("2", "1", "2"): state.Running} {
+		c := modeltest.NewCluster(t, 2)
+		c.Upgrade()
+		c.Run(threeServices("1", "1", "1"))
+		c.Down("n2")
+		c.Deploy(model)
+		p, diags := plan.Restarting(config.ParseKnown, c.S, c.Intent(2), plan.Restart{Services: []string{"db"}})
+		if diags.HasErrors() || p.Empty() {
+			t.Fatal("db is not replaced: ", diags)
+		}
+		c.Must(p.Commands(diff.Draft{ID: "adapt", Kind: state.KindAdapt, Intent: 2, By: state.ByCluster})...)
+		if advanceAll(c); c.Intent(2).Outcome != want {
+			t.Errorf("the outcome is %s, want %s, of\n%s", c.Intent(2).Outcome, want, model)
+		}
+	}
+}
+
 func TestWaitingDeploymentsKeepTheirOrder(t *testing.T) {
 	t.Parallel()
 	var q reconcile.Queue

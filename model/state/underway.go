@@ -113,7 +113,7 @@ func CanSucceed(s *State, system string) string {
 		first = firstGenerationOfNewestIntent(s, system).Number
 	}
 	waitedBefore := func(r Instance) bool {
-		return !r.Obsolete && !r.Job && r.First < first && deadNodeAwaitedBy(s, r, map[string]bool{}) != ""
+		return !r.Obsolete && !r.Job && deadNodeAwaitedBy(s, r, map[string]bool{}) != "" && isLeftAloneSince(s, r, first)
 	}
 	for r, why := range unfinishedInstances(s, system) {
 		servesMeanwhile := r.Obsolete && r.Phase == Active && slices.ContainsFunc(s.ServiceInstances(system, r.Service), waitedBefore)
@@ -122,4 +122,16 @@ func CanSucceed(s *State, system string) string {
 		}
 	}
 	return ""
+}
+
+// isLeftAloneSince reports whether r is older than the generation first, or only adaptations have changed its service since then. They do that even
+// on a dead node, for example when the service's mounted files are released.
+func isLeftAloneSince(s *State, r Instance, first uint64) bool {
+	for n := first; n <= r.First; n++ {
+		g, kept := s.Generation(r.System, n)
+		if !kept || g.Kind != KindAdapt && slices.ContainsFunc(g.Added, func(key string) bool { return s.Specs.At(key).Service == r.Service }) {
+			return false
+		}
+	}
+	return true
 }
