@@ -60,6 +60,8 @@ func (e Event) hasWords(search string) bool {
 	if search == "" {
 		return true
 	}
-	text := strings.ToLower(strings.Join([]string{e.Message, e.Summary, e.System, e.Service, e.Node, e.By, e.Owner, e.From}, " "))
-	return !slices.ContainsFunc(strings.Fields(strings.ToLower(search)), func(word string) bool { return !strings.Contains(text, word) })
+	// The Compose service my_app is stored as my-app.
+	fold := func(text string) string { return strings.ReplaceAll(strings.ToLower(text), "_", "-") }
+	text := fold(strings.Join([]string{e.Message, e.Summary, e.System, e.Service, e.Node, e.By, e.Owner, e.From}, " "))
+	return !slices.ContainsFunc(strings.Fields(fold(search)), func(word string) bool { return !strings.Contains(text, word) })
 }
