@@ -12,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
-	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 // judges returns, by route id, how the audit log reads the result of the routes whose status of success does not say that their work succeeded.
@@ -226,14 +225,38 @@ func (n *Server) deploymentResult(reply api.DeployReply) access.Result {
 	return first
 }
 
-// deploymentResultIn returns the zero Result while a deployment runs. One that is stuck has failed, but may still succeed.
+// deploymentResultIn returns the zero Result while a deployment runs. One that is being retried has failed, but may still succeed.
 func deploymentResultIn(s *state.State, reply api.DeployReply) (_ access.Result, isFinal bool) {
-	if s.Systems.At(reply.System).Generation < reply.Generation && s.Index < reply.Index {
+	g, _ := s.Generation(reply.System, reply.Generation)
+	in, known := s.Intent(reply.System, reply.Intent)
+	rollback, wasRefused := state.RollbackOfRestart(s, g)
+	failed := func(what, why string) access.Result { return doneUnless(strings.TrimSuffix(what+": "+why, ": ")) }
+	switch {
+	case s.Systems.At(reply.System).Generation < reply.Generation: // this node has not seen it yet
 		return access.Result{}, false
+	case g.Kind == state.KindRun:
+		return jobResultIn(s, g)
+	case wasRefused:
+		return failed("the restart was refused", rollback.Why), true
+	case g.Outcome == state.Superseded, g.Outcome == "" && in.Outcome == state.Superseded:
+		return failed("another deployment replaced it", in.Reason), true
+	case g.Outcome == state.Settled, in.Outcome == state.Settled:
+		return doneUnless(), true
+	case in.Outcome == state.RolledBack:
+		return failed("it was rolled back", in.Reason), true
+	case in.Outcome == state.Aborted:
+		return failed("it was aborted", in.Reason), true
+	case in.Outcome == state.Stuck:
+		return failed("it is stuck, and is being retried", in.Reason), false
 	}
-	for r := range s.SystemRefs(reply.System) {
+	return access.Result{}, !known
+}
+
+// jobResultIn returns the result of the run of a job that a generation has requested.
+func jobResultIn(s *state.State, g state.Generation) (_ access.Result, isFinal bool) {
+	for r := range s.SystemRefs(g.System) {
 		switch run := r.Run; {
-		case run.Generation != reply.Generation:
+		case run.Generation != g.Number:
 		case run.Open():
 			return access.Result{}, false
 		case run.Ended == state.Failed:
@@ -242,19 +265,5 @@ func deploymentResultIn(s *state.State, reply api.DeployReply) (_ access.Result,
 			return doneUnless(), true
 		}
 	}
-	if g, _ := s.Generation(reply.System, reply.Generation); g.Kind == state.KindRun {
-		return doneUnless("another change interrupted the job"), true
-	}
-	in, known := view.Watched(s, reply.System, reply.Intent)
-	ended := map[state.Outcome]string{state.RolledBack: "it was rolled back", state.Aborted: "it was aborted", state.Superseded: "another deployment replaced it",
-		state.Stuck: "it is stuck, and is being retried"}
-	switch {
-	case !known:
-		return access.Result{}, true
-	case in.Outcome == state.Running:
-		return access.Result{}, false
-	case in.Outcome == state.Settled:
-		return doneUnless(), true
-	}
-	return doneUnless(strings.TrimSuffix(ended[in.Outcome]+": "+view.Prepare(s, reply.System, in.Reason), ": ")), in.Outcome.Final()
+	return doneUnless("another change interrupted the job"), true
 }

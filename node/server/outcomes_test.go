@@ -165,3 +165,27 @@ func TestNoFailureIsAuditedAsDone(t *testing.T) {
 		t.Errorf("a drill goes on without its client: %+v", got)
 	}
 }
+
+// A restart shares the intent of the deployment before it, whose outcome is therefore not always that of the restart.
+func TestResultOfARestart(t *testing.T) {
+	t.Parallel()
+	for want, test := range map[string]struct {
+		intent, own state.Outcome
+		next        string // the kind of the following generation
+	}{
+		"":     {intent: state.Running},
+		"done": {intent: state.Stuck, own: state.Settled, next: state.KindAdapt},
+		"failed: it is stuck, and is being retried": {intent: state.Stuck},
+		"failed: another deployment replaced it":    {intent: state.Settled, own: state.Superseded},
+		"failed: the restart was refused: no space": {intent: state.Settled, next: state.KindAuto},
+	} {
+		s := &state.State{}
+		s.Systems = s.Systems.Set("shop", state.System{Generation: 3})
+		s.Intents = s.Intents.Set(state.SystemKey("shop", 1), state.Intent{Outcome: test.intent})
+		s.Gens = s.Gens.Set(state.SystemKey("shop", 2), state.Generation{System: "shop", Number: 2, Intent: 1, Kind: state.KindRestart, Outcome: test.own})
+		s.Gens = s.Gens.Set(state.SystemKey("shop", 3), state.Generation{System: "shop", Number: 3, Intent: 1, Kind: test.next, Why: "no space"})
+		if got, _ := deploymentResultIn(s, api.DeployReply{System: "shop", Intent: 1, Generation: 2}); got.String() != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
