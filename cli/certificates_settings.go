@@ -80,9 +80,9 @@ func newDNSHookCommand(c *console) *cobra.Command {
 		Use:   "set NAME -- COMMAND...",
 		Short: "Add or replace a DNS hook",
 		Long: "Add or replace a DNS hook, which is a program of yours that writes DNS records at your provider. An ingress (a published\n" +
-			"host) selects a hook with dns_hook, or in its dns block. The program must be installed on every manager.\n\n" +
+			"host) selects a hook with dns_hook, or in its setting dns. The program must be installed on every manager.\n\n" +
 			"For a DNS-01 challenge, the program gets three more arguments: the word present or cleanup, the record's name with a final\n" +
-			"dot, and the record's value. For a dns block, the program is also called with \"list NAME\", \"add NAME TYPE VALUE TTL\" and\n" +
+			"dot, and the record's value. For the setting dns, the program is also called with \"list NAME\", \"add NAME TYPE VALUE TTL\" and\n" +
 			"\"delete NAME TYPE VALUE\".\n\n" +
 			"Every node can read the hook's command line, so do not put credentials into it. Store credentials as secrets, and pass them\n" +
 			"to the hook with dns_env.",

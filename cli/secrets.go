@@ -93,7 +93,7 @@ func (c *console) describeSecretSet(s api.SecretSet) string {
 	case len(s.Services) == 0 && len(s.Ingresses) > 0:
 		return fmt.Sprintf("%s is changed. These ingresses get the new value without a restart: %s.\n", s.Name, strings.Join(s.Ingresses, ", "))
 	case len(s.Services) == 0:
-		return fmt.Sprintf("%s is set. A model refers to it as secret.%s.\n", s.Name, s.Name)
+		return fmt.Sprintf("%s is set. An HCL model refers to it as secret.%s.\n", s.Name, s.Name)
 	}
 	return c.prepare(fmt.Sprintf("%s is changed. These services restart: %s. See isonomia status.\n", s.Name, strings.Join(s.Services, ", ")))
 }

@@ -189,7 +189,7 @@ func (e *problemChecker) checkReplicasInSync(r state.Instance, all state.Replica
 	case ready > 0:
 		p.Code, p.Message = ReplicasMissing, fmt.Sprintf("%s has %d of %d replicas in sync", r.Service, ready, policy.Replicas)
 	case policy.Strict && !slices.ContainsFunc(all.Nodes(state.CatchingUp, state.Sync), confirms):
-		p.Code, p.Message = WritesBlocked, "the commits of "+r.Service+" wait for a replica, because strict = true is set"
+		p.Code, p.Message = WritesBlocked, "the commits of "+r.Service+" wait for a replica, because strict is turned on"
 	default:
 		p.Code, p.Message = Unprotected, "no replica could take over "+r.Service+" if "+e.s.NodeName(r.Node)+" failed"
 	}

@@ -58,7 +58,7 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 	}
 	in, ok := s.Intent(system, target)
 	if !ok {
-		return diff.Manifest{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("intent %d of %s is not kept any more", target, system), "To list the generations that you can roll back to, run isonomia history.")}
+		return diff.Manifest{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("the deployment of %s to roll back to is no longer in the history", system), "To list the generations that you can roll back to, run isonomia history.")}
 	}
 	specs, complete := query.IntentInstances(s, in)
 	specs = withoutJobs(specs)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
@@ -27,7 +28,8 @@ func Scaling(parse config.Parser, s *state.State, in state.Intent, service strin
 	}
 	if have := countInstances(manifest, func(r state.InstanceSpec) bool { return r.Service == service && r.Index == 0 }); have < nodes {
 		return diff.Plan{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("service %q can have %d instances at most", service, have),
-			"Scaling sets the number of nodes that run the service. For more instances on each node, set per_node in the model. To see which nodes cannot run the service and why, run isonomia plan --explain.")}
+			"Scaling sets the number of nodes that run the service. For more instances on each node, set "+
+				suggest.InLanguage(query.IsComposeProject(in.Source), "deploy.replicas", "per_node in the model")+". To see which nodes cannot run the service and why, run isonomia plan --explain.")}
 	}
 	return adjustment(s, in, manifest), nil
 }

@@ -244,7 +244,7 @@ func (t *turn) inst(r state.Instance) {
 			}
 			t.add(Step{Kind: t.firstStep(r), Instance: r.Key, Claim: state.Starting, Generation: t.generation(r), Reason: "its dependencies are active"})
 		case state.CanRestore(t.s, r) == "":
-			t.add(Step{Kind: StepRestore, Instance: r.Key, Claim: state.Restoring, Generation: t.generation(r), Reason: "its state is on its way here"})
+			t.add(Step{Kind: StepRestore, Instance: r.Key, Claim: state.Restoring, Generation: t.generation(r), Reason: "the service's data is being copied to this node"})
 		}
 	case state.Saving:
 		if !t.leftover.meet(r) {

@@ -71,9 +71,9 @@ func DescribeReturn(s *state.State, r state.InstanceSpec, returns []state.Return
 		if chosen, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return ReturnTo(s, x) == back }); ok {
 			snap = chosen // a later restore may have listed the same content again, with another time
 		}
-		return fmt.Sprintf("its state goes back to snapshot %d, of %s (generation %d); what it is now is kept as a snapshot", snap.Generation, snap.At.Format(time.RFC3339), snap.Of)
+		return fmt.Sprintf("the service's data is restored from snapshot %d, taken at %s (generation %d); the current data is kept as a snapshot", snap.Generation, snap.At.Format(time.RFC3339), snap.Of)
 	}
-	return "its state is as it was before"
+	return "the service continues with its previous data"
 }
 
 // serversWithChangedMajorVersion returns the data keys of the database servers that now have a higher major version than the given instances.

@@ -217,7 +217,7 @@ func (i *instances) checkStateDir(_ context.Context, s *state.State, r state.Ins
 	}
 	dir := i.dir.serviceDataDir(r.InstanceSpec)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("its state should be in %s, which is gone; if its disk is not mounted, mount it; otherwise isonomia restore %s restores the newest snapshot",
+		return fmt.Errorf("the service's data should be in %s, which is gone; if its disk is not mounted, mount it; otherwise isonomia restore %s restores the newest snapshot",
 			dir, r.Service)
 	}
 	m, err := i.modules.get(r.Spec.Type)

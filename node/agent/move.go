@@ -55,7 +55,7 @@ func (a *Agent) warm(ctx context.Context, s *state.State, r state.Instance) erro
 		fresh, err := a.warmOnce(ctx, s, r.InstanceSpec, c.Node)
 		if err != nil {
 			if disk.IsFull(err) {
-				return fmt.Errorf("there is no room for the state of %s on %s: %w", r.Service, a.cfg.Name, err)
+				return fmt.Errorf("there is not enough disk space for the data of %s on %s: %w", r.Service, a.cfg.Name, err)
 			}
 			a.cfg.Log.Info("no warm copy", "service", r.Service, "from", s.NodeName(c.Node), "round", round+1, "err", err,
 				"detail", "the service's data could not be copied to this node in advance of its move")
@@ -217,7 +217,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 	c := s.Custody.At(r.CustodyKey())
 	snap, ok := s.SnapshotByID(r.CustodyKey(), c.Snapshot)
 	if !ok {
-		a.stateFailed(ctx, r, f, "restoring its state", fmt.Errorf("snapshot %.12q is not in the cluster's list of snapshots", c.Snapshot))
+		a.stateFailed(ctx, r, f, "restoring its data", fmt.Errorf("snapshot %.12q is not in the cluster's list of snapshots", c.Snapshot))
 		return
 	}
 	if a.keepsHostPath(ctx, c, r.InstanceSpec) || a.returnsToUntouchedData(ctx, s, r, snap) {
@@ -248,7 +248,7 @@ func (a *Agent) restore(ctx context.Context, s *state.State, r state.Instance) {
 	}
 	if err != nil {
 		f.RemoteFailed = errors.As(err, new(data.RemoteError)) || errors.Is(err, snapshotstore.ErrMissing)
-		a.stateFailed(ctx, r, f, "restoring its state", err)
+		a.stateFailed(ctx, r, f, "restoring its data", err)
 		return
 	}
 	a.awaitMates(ctx, r)

@@ -22,14 +22,14 @@ const lostDatabasesSQL = `(SELECT coalesce(string_agg(datname, ', '), '') FROM p
 		WHERE coalesce((pg_stat_file(format('base/%s/%s', oid, file), true)).size, 0) = 0))`
 
 func databaseFilesLostError(databases string) error {
-	return fmt.Errorf("the PostgreSQL server has lost the files of %.200s", databases)
+	return fmt.Errorf("the PostgreSQL server has lost the files of database %.200s", databases)
 }
 
 // Vitals implements engine.Member. It writes no WAL.
 func (l Layout) Vitals(ctx context.Context) state.Vitals {
 	pid, status := l.postmasterStatus()
 	recovery := func() state.Vitals {
-		return state.Vitals{Recovers: true, Stall: "its recovery does not advance", Progress: recoveryProgress(pid)}
+		return state.Vitals{Recovers: true, Stall: "the recovery of the primary's PostgreSQL server makes no progress", Progress: recoveryProgress(pid)}
 	}
 	if status == "starting" {
 		return recovery()
@@ -42,19 +42,19 @@ func (l Layout) Vitals(ctx context.Context) state.Vitals {
 	case err == nil && rows[0][2] != "":
 		return state.Vitals{Fault: databaseFilesLostError(rows[0][2]).Error()}
 	case err == nil && rows[0][1] == "true":
-		return state.Vitals{Stall: "its disk does not accept writes to the WAL", Progress: rows[0][0]}
+		return state.Vitals{Stall: "the primary's disk does not accept writes to the WAL", Progress: rows[0][0]}
 	case err == nil || isOverloadError(err) && brief.Err() == nil:
 		return state.Vitals{}
 	case brief.Err() == nil && errors.Is(err, pglocal.ErrNotRunning):
-		return state.Vitals{Fault: "its server does not run"}
+		return state.Vitals{Fault: "the primary's PostgreSQL server is not running"}
 	case brief.Err() == nil && strings.Contains(recoveryProgress(pid), ": startup"): // the server is recovering after one of its processes crashed
 		return recovery()
 	case brief.Err() == nil:
-		return state.Vitals{Fault: "its server refuses sessions: " + err.Error()}
+		return state.Vitals{Fault: "the primary's PostgreSQL server refuses sessions: " + err.Error()}
 	case l.acceptsConnection(ctx, connectProbeTimeout) || l.acceptsConnection(ctx, time.Second): // try twice, because the whole machine may have been paused during the first try
 		return state.Vitals{}
 	}
-	return state.Vitals{Stall: "its server accepts no connections"}
+	return state.Vitals{Stall: "the primary's PostgreSQL server accepts no connections"}
 }
 
 func (l Layout) acceptsConnection(ctx context.Context, within time.Duration) bool {

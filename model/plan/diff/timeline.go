@@ -14,7 +14,7 @@ import (
 
 // DescribeHandBack tells the user that a take-over is cancelled, because the service's original node is back.
 func DescribeHandBack(s *state.State, node string) string {
-	return fmt.Sprintf("the take-over is called off: %s is back, and its state goes on with all the data that it has there", s.NodeName(node))
+	return fmt.Sprintf("the failover to a snapshot is cancelled: %s is online again, and the service continues with all its data on that node", s.NodeName(node))
 }
 
 // DescribeTakeOverAttempt tells the user from which snapshot a service continues in the current take-over.
@@ -92,7 +92,7 @@ func describeDataMove(s *state.State, old, r state.InstanceSpec) string {
 		return fmt.Sprintf("the replica on %s is promoted", s.NodeName(r.Node))
 	case held.Node != old.Node:
 	case !r.Replicates || old.Halted != "" || old.Spec.Timeline != r.Spec.Timeline:
-		return "its state moves with it"
+		return "its data moves with it"
 	case slices.Contains(all.Nodes(state.Sync), r.Node):
 		return fmt.Sprintf("switchover to the replica on %s", s.NodeName(r.Node))
 	default:

@@ -101,7 +101,7 @@ func (e *LoadError) Error() string {
 // Hint tells the user how to get a database server version that can load the data.
 func (e *LoadError) Hint() string {
 	if e.carrier != "" {
-		return fmt.Sprintf("In service %q, set version = %d or later.", query.CarrierName(e.carrier), types.MajorVersion(e.From))
+		return fmt.Sprintf("Run service %q with version %d or later.", query.CarrierName(e.carrier), types.MajorVersion(e.From))
 	}
 	return fmt.Sprintf("Install %s or later on %s, or choose a node that has that version. To see the installed versions, run isonomia infrastructure.", e.From, e.Node)
 }

@@ -31,18 +31,11 @@ var phraseRewordings = []struct{ stored, shown string }{
 	{"waits: %s other states are moving", "waiting while the data of $1 other services moves"},
 
 	// Stored phrases, with their plain wording, for what happens to a service's data.
-	{"its state moves with it", "its data moves with it"},
 	{"its state goes to another node", "the service's data moves to another node"},
 	{"its state moves to another node", "the service's data moves to another node"},
 	{"its state moves to another server", "the service's data moves to another database server"},
-	{"its state is on its way here", "the service's data is being copied to this node"},
-	{"its state goes on from a copy", "the service continues from a snapshot"},
 	{"its state goes on from snapshot %s of the backup, of %s", "the service continues from snapshot $1 of the backup, taken at $2"},
 	{"its state goes on from snapshot %s, of %s: what was written after that is on %s only", "the service continues from snapshot $1, taken at $2: newer data is only on $3"},
-	{"its state goes back to snapshot %s, of %s (generation %s); what it is now is kept as a snapshot", "the service's data is restored from snapshot $1, taken at $2 (generation $3); the current data is kept as a snapshot"},
-	{"its state is as it was before", "the service continues with its previous data"},
-	{"the take-over is called off: %s is back, and its state goes on with all the data that it has there", "the failover to a snapshot is cancelled: $1 is online again, and the service continues with all its data on that node"},
-	{"its state is on %s and cannot leave it now", "the service's data is on $1 and cannot be moved now"},
 	{"the state of %s (system %s) is there", "the data of $1 (system $2) is on that node"},
 	{"the state of %s is not on %s any more", "the data of $1 is not on $2 any more"},
 
@@ -60,24 +53,16 @@ var phraseRewordings = []struct{ stored, shown string }{
 	{"its data were gone; this is the snapshot that it returns to", "restored because the service's data was missing"},
 	{"its data were damaged and set aside; this is the snapshot that it returns to", "restored because the service's data was damaged; the damaged data was set aside"},
 
-	// Stored phrases, with their plain wording, for what a backup contains.
-	{"backup %s has 1 state and %s %s", "backup $1 has 1 snapshot and $2 $3"},
-	{"backup %s has %s states and %s %s", "backup $1 has $2 snapshots and $3 $4"},
-
 	// Stored phrases, with their plain wording, for failures.
 	{"run isonomia-work: exit status 1: migration %s", "migration $1"},
 	{"it did not last", "the new instance exited soon after it started"},
 	{"saving its state", "saving its data"},
-	{"restoring its state", "restoring its data"},
-	{"there is no room for the state of %s on %s", "there is not enough disk space for the data of $1 on $2"},
 	{"its data were lost with %s", "its data was lost with node $1"},
 	{"the state of %s is lost", "the data of $1 is lost"},
-	{"its state should be in %s", "the service's data should be in $1"},
 	{"its run was cut off, and it is not known how far it came", "the run was interrupted, and may be incomplete"},
 	{"it still ran after %s, which is all that it may take", "the program was still running at its time limit of $1"},
 	{"nothing heard for %s s", "no answer for $1 s"},
 	{"it may still run since its node was down", "the instance may still be running, because its node was down"},
-	{"intent %s of %s is not kept any more", "the deployment of $2 to roll back to is no longer in the history"},
 	{"the intent was replaced", "another deployment has replaced this one"},
 	{"node %s is not fenced", "node $1 has not been down long enough for a failover"},
 	{"%s is not fenced", "$1 has not been down long enough for a failover"},
@@ -89,13 +74,7 @@ var phraseRewordings = []struct{ stored, shown string }{
 	{"its old copy of %s (system %s) is not saved yet", "the node's old data of $1 (system $2) is not saved as a snapshot yet"},
 
 	// Stored phrases, with their plain wording, for failed primaries, refused requests, and the status of snapshots and instances.
-	{"its server does not run", "the primary's PostgreSQL server is not running"},
-	{"its recovery does not advance", "the recovery of the primary's PostgreSQL server makes no progress"},
-	{"its server refuses sessions", "the primary's PostgreSQL server refuses sessions"},
-	{"its disk does not accept writes to the WAL", "the primary's disk does not accept writes to the WAL"},
-	{"its server accepts no connections", "the primary's PostgreSQL server accepts no connections"},
 	{"its disk fails", "the primary's disk is failing"},
-	{"the PostgreSQL server has lost the files of %s", "the PostgreSQL server has lost the files of database $1"},
 	{"%s on %s, which is to follow, is %s", "waiting for the new instance of $1 on $2, whose phase is $3"},
 	{"it does not get its port from self.port", "the program binds its port itself, so two instances cannot run at once"},
 	{"it is part of the newest generation", "the instance belongs to the current deployment, and must keep running"},
@@ -149,9 +128,4 @@ var phraseRewordings = []struct{ stored, shown string }{
 	{"snapshot %s, which a take-over went without", "snapshot $1, whose writes a take-over did not include"},
 	{"those data are not lost any more", "the service's data is no longer lost"},
 	{"the mirror does not mount, and gets a new disk", "the mirrored disk cannot be mounted, so it is replaced by a new one"},
-
-	// Stored phrases, with their plain wording, for the cluster problems in alerts.
-	{"no instance of %s is known to serve", "$1 appears to be down"},
-	{"%s is without its agent for a while", "the agent of $1 is temporarily stopped"},
-	{"nobody has confirmed to have the recovery key", "nobody has confirmed saving the recovery key"},
 }

@@ -1,5 +1,6 @@
 // Package wording rewords the reasons that are stored in the Raft log, when they are shown to a user. They cannot be reworded at their source: all
-// releases must compute the same cluster State, and the history keeps what earlier releases wrote.
+// releases must compute the same cluster State, and the history keeps what earlier releases wrote. The table gets no new rows: correct a new
+// sentence where it is written.
 package wording
 
 import (

@@ -7,7 +7,7 @@ import (
 
 func TestPlain(t *testing.T) {
 	for _, c := range []struct{ stored, want string }{
-		{"its state moves with it; node n2 is drained", "its data moves with it; node n2 is drained"},
+		{"its state is on n2; node n2 is drained", "the service's data is on n2; node n2 is drained"},
 		{"node n1 is down: nothing heard for 3.5 s", "node n1 is down: no answer for 3.5 s"},
 		{"its state is on n1; its state is on n2; its state is on n3", "the service's data is on n1; the service's data is on n2; the service's data is on n3"},
 		{"db on n1: run isonomia-work: exit status 1: migration $1.sql: syntax error", "db on n1: migration $1.sql: syntax error"},
