@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
 func locationOfCopy(x api.DataCopy) string { return cmp.Or(x.Node, "remote "+x.Remote) }
@@ -42,7 +41,7 @@ func dataCopyName(x api.DataCopy) string {
 	return string(x.Kind)
 }
 
-func renderDataCopies(list []api.DataCopy, labels label.Set, now time.Time, p painter, width int) string {
+func renderDataCopies(list []api.DataCopy, now time.Time, p painter, width int) string {
 	var t table
 	t.head(p, "SERVICE", "COPY", "ON", "DATA", "NOTE")
 	for _, x := range list {
@@ -53,7 +52,7 @@ func renderDataCopies(list []api.DataCopy, labels label.Set, now time.Time, p pa
 		if x.Only {
 			notes = append(notes, "only there")
 		}
-		t.row(plain(labels.Of(x.Service)), plain(dataCopyName(x)), plain(locationOfCopy(x)), plain(describeDataCopyAge(x, now)), plain(strings.Join(notes, "; ")))
+		t.row(plain(cmp.Or(x.Label, x.Service)), plain(dataCopyName(x)), plain(locationOfCopy(x)), plain(describeDataCopyAge(x, now)), plain(strings.Join(notes, "; ")))
 	}
 	return t.render(width)
 }
@@ -68,7 +67,7 @@ func (c *console) showDataCopies(ctx context.Context, client *api.Client, system
 	case len(list) == 0:
 		c.sayf("No copy of the data is known. If the data was lost, see isonomia snapshots import --help, or --empty in isonomia restore --help")
 	default:
-		_, err = fmt.Fprint(c.out, renderDataCopies(list, c.labels, c.now(), c.paint(), c.wrapWidth()))
+		_, err = fmt.Fprint(c.out, renderDataCopies(list, c.now(), c.paint(), c.wrapWidth()))
 	}
 	return err
 }
@@ -78,7 +77,7 @@ func (c *console) printNonSnapshotCopies(ctx context.Context, client *api.Client
 	list, _ := client.Copies(ctx, system, service) // the list only adds to what the command shows
 	list = slices.DeleteFunc(list, func(x api.DataCopy) bool { return x.Kind == api.CopySnapshot })
 	if len(list) > 0 {
-		fmt.Fprint(c.out, "\n"+renderDataCopies(list, c.labels, c.now(), c.paint(), c.wrapWidth()))
+		fmt.Fprint(c.out, "\n"+renderDataCopies(list, c.now(), c.paint(), c.wrapWidth()))
 	}
 }
 
@@ -100,7 +99,7 @@ func describeDataOnlyOnOneNode(lost []api.DataCopy, now time.Time) (lines []stri
 		} else if n > 1 {
 			names = append(names, fmt.Sprintf("%d snapshots (%s to %s old)", n, ago(now, history[0].At), ago(now, history[n-1].At)))
 		}
-		lines = append(lines, oneLine(fmt.Sprintf("only %s has these copies of %s in system %s: %s", first.Node, first.Service, first.System, strings.Join(names, ", "))))
+		lines = append(lines, oneLine(fmt.Sprintf("only %s has these copies of %s in system %s: %s", first.Node, cmp.Or(first.Label, first.Service), first.System, strings.Join(names, ", "))))
 	}
 	return lines
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -77,7 +78,7 @@ func (d *drainProgress) arriving(system string, status api.Status) (services []s
 	for _, i := range status.Instances {
 		isBusy := i.Phase == api.PhaseRestoring || i.Phase == api.PhaseStarting
 		if d.moves[[2]string{system, i.Service}] && (isBusy || i.Phase == api.PhasePrepared || i.Phase == api.PhaseRestored) {
-			services, isUnderWay = append(services, fmt.Sprintf("%s (moving to %s)", i.Service, i.Node)), isUnderWay || isBusy
+			services, isUnderWay = append(services, fmt.Sprintf("%s (moving to %s)", cmp.Or(i.Label, i.Service), i.Node)), isUnderWay || isBusy
 		}
 	}
 	if isUnderWay || d.lastUnderWay[system].IsZero() {
@@ -106,9 +107,9 @@ func instancesOn(status api.Status, node string) (left, staying []string) {
 		case i.Node != node:
 		case i.Container == types.Job && i.Phase == api.PhaseDone: // only the record of its last run, which never moves
 		case i.Phase == "failed":
-			left = append(left, fmt.Sprintf("%s (%s: %s)", i.Service, i.Phase, i.Reason))
+			left = append(left, fmt.Sprintf("%s (%s: %s)", cmp.Or(i.Label, i.Service), i.Phase, i.Reason))
 		default:
-			left = append(left, i.Service+" ("+i.Phase+")")
+			left = append(left, cmp.Or(i.Label, i.Service)+" ("+i.Phase+")")
 		}
 	}
 	slices.Sort(left)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -95,10 +96,11 @@ func renderGeneration(system string, e api.HistoryEntry, p painter, width int) s
 	if f == nil {
 		return text
 	}
+	service := oneLine(cmp.Or(f.Label, f.Service))
 	if f.Output != "" {
-		text += fmt.Sprintf("\nLast output of %s on %s:\n%s", oneLine(f.Service), oneLine(f.Node), indent(cleanText(f.Output), "  | "))
+		text += fmt.Sprintf("\nLast output of %s on %s:\n%s", service, oneLine(f.Node), indent(cleanText(f.Output), "  | "))
 	}
-	return text + fmt.Sprintf("\nTo see the service's log: isonomia logs %s --system %s --on %s --until %s\n", oneLine(f.Service), system, oneLine(f.Node), f.At.UTC().Format(time.RFC3339Nano))
+	return text + fmt.Sprintf("\nTo see the service's log: isonomia logs %s --system %s --on %s --until %s\n", shellword.Quote(service), system, oneLine(f.Node), f.At.UTC().Format(time.RFC3339Nano))
 }
 
 func newestFirst(entries []api.HistoryEntry) {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -387,6 +388,7 @@ func exposedSecrets(r api.Removal) string {
 }
 
 func removedState(s api.RemovedState, now time.Time) string {
+	s.Service = cmp.Or(s.Label, s.Service)
 	if s.Server != "" {
 		return fmt.Sprintf("data of %s: it is part of the data of %s, and is recovered together with that server", s.Service, s.Server)
 	}

@@ -225,10 +225,10 @@ func planPorts(plan api.Plan, p painter, width int) string {
 	}
 	t := &table{words.Table{Indent: "  "}}
 	for _, r := range plan.Ports {
-		t.row(cell{"+", p.green}, plain(r.Resource), plain(fmt.Sprint(r.Number)), plain(r.Service), plain(portName(r)), plain(strings.TrimSpace(r.Scope+" "+r.Node)))
+		t.row(cell{"+", p.green}, plain(r.Resource), plain(fmt.Sprint(r.Number)), plain(cmp.Or(r.Label, r.Service)), plain(portName(r)), plain(strings.TrimSpace(r.Scope+" "+r.Node)))
 	}
 	for _, r := range plan.Released {
-		t.row(cell{"-", p.red}, plain(r.Resource), plain(fmt.Sprint(r.Number)), plain(r.Service), plain(portName(r)), plain(strings.TrimSpace(r.Scope+" "+r.Node)))
+		t.row(cell{"-", p.red}, plain(r.Resource), plain(fmt.Sprint(r.Number)), plain(cmp.Or(r.Label, r.Service)), plain(portName(r)), plain(strings.TrimSpace(r.Scope+" "+r.Node)))
 	}
 	return "\nReserved ports and ids:\n\n" + t.render(width)
 }

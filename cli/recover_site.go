@@ -180,6 +180,7 @@ func renderRecoveredServices(services []api.RecoveredService, now time.Time, p p
 	var notes strings.Builder
 	t.head(p, "SERVICE", "TYPE", "NODES", "SNAPSHOT", "AGO", "SIZE", "VERDICT")
 	for _, s := range services {
+		s.Name = cmp.Or(s.Label, s.Name)
 		where := cmp.Or(strings.Join(s.Nodes, ","), "none")
 		if s.Stopped {
 			where += " (stopped)"

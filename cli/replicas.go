@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -8,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-func addReplicaRows(t *table, replicas []api.Replica, service string, now time.Time, p painter) {
+func addReplicaRows(t *table, replicas []api.Replica, service, label string, now time.Time, p painter) {
 	for _, x := range replicas {
 		if x.Service != service {
 			continue
@@ -17,7 +18,7 @@ func addReplicaRows(t *table, replicas []api.Replica, service string, now time.T
 		if x.Condition == api.ConditionDown {
 			paint = p.red
 		}
-		t.row(plain(x.Service), plain(x.Node), cell{x.Status, paint}, plain(""), plain(""), plain(""), plain(replicaStatusNote(x, now)))
+		t.row(plain(cmp.Or(label, service)), plain(x.Node), cell{x.Status, paint}, plain(""), plain(""), plain(""), plain(replicaStatusNote(x, now)))
 	}
 }
 

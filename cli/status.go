@@ -150,7 +150,7 @@ func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 		t.row(plain(displayName(in.Service, in.Label, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in)), plain(ago(now, in.Since)),
 			plain(in.Version), plain(note))
 		if i == len(instances)-1 || instances[i+1].Service != in.Service {
-			addReplicaRows(&t, s.Replicas, in.Service, now, p)
+			addReplicaRows(&t, s.Replicas, in.Service, in.Label, now, p)
 		}
 	}
 	b.WriteString(t.render(width))

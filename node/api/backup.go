@@ -23,7 +23,7 @@ type Remote struct {
 	LimitRate  int64         `json:"limit_rate"` // upload limit in bytes per second; 0 means no limit
 	ReadOnly   bool          `json:"read_only"`
 	LastBackup *time.Time    `json:"last_backup"` // time of this cluster's last backup; null if there is none
-	Failure    string        `json:"failure,omitempty"`
+	Failure    string        `json:"failure,omitempty" text:"message"`
 	Damage     string        `json:"damage,omitempty"`
 	// Problem is Failure or Damage, or else says that restore drills from the remote have failed. It is absent if nothing is known to be wrong.
 	Problem string `json:"problem,omitempty"`
@@ -63,7 +63,7 @@ type RemoteRequest struct {
 // RemoteChanged is the answer to a RemoteRequest.
 type RemoteChanged struct {
 	Remote
-	Warnings []string `json:"warnings"`
+	Warnings []string `json:"warnings" text:"message"`
 	Index    uint64   `json:"index"`
 }
 
@@ -95,9 +95,9 @@ type BackupReport struct {
 // BackupOutcome is the result of a backup task for one service's data (SYSTEM/SERVICE) or one remote.
 type BackupOutcome struct {
 	Name    string `json:"name"`
-	Summary string `json:"summary,omitempty"`
-	Failure string `json:"failure,omitempty"`
-	Hint    string `json:"hint,omitempty"`
+	Summary string `json:"summary,omitempty" text:"message"`
+	Failure string `json:"failure,omitempty" text:"message"`
+	Hint    string `json:"hint,omitempty" text:"message"`
 }
 
 // BackupProgress is a row of GET /v1/backup/progress: an upload that is under way.

@@ -23,6 +23,7 @@ const (
 type DataCopy struct {
 	System    string   `json:"system"`
 	Service   string   `json:"service"`
+	Label     string   `json:"label,omitempty" text:"label"` // as in Instance
 	Container string   `json:"container"`
 	Kind      CopyKind `json:"kind"`
 	Node      string   `json:"node,omitempty"` // node name

@@ -38,7 +38,7 @@ type Drill struct {
 	System     string       `json:"system"`
 	Service    string       `json:"service"`
 	Verdict    DrillVerdict `json:"verdict"`
-	Reason     string       `json:"reason,omitempty"`
+	Reason     string       `json:"reason,omitempty" text:"message"`
 	Remote     string       `json:"remote"`
 	Backup     string       `json:"backup,omitempty"`
 	Generation uint64       `json:"generation,omitempty"` // number of the restored snapshot
@@ -51,7 +51,7 @@ type Drill struct {
 	RestoreSeconds float64          `json:"restore_seconds,omitempty"`
 	Verify         []string         `json:"verify,omitempty"`
 	Amounts        map[string]int64 `json:"amounts,omitempty"` // sizes of the data, by measure: "bytes", "files" or "rows.TABLE"
-	Notes          []string         `json:"notes,omitempty"`
+	Notes          []string         `json:"notes,omitempty" text:"message"`
 	// Stores lists the volumes and databases that the drill tested, starting with the requested service.
 	Stores []DrilledStore `json:"stores,omitempty"`
 	// LeftOut lists the application's services that the drill did not test.
@@ -69,7 +69,7 @@ type DrilledStore struct {
 // DrillOmission is a service that a restore drill did not test, with the reason.
 type DrillOmission struct {
 	Service string `json:"service"`
-	Reason  string `json:"reason"`
+	Reason  string `json:"reason" text:"message"`
 }
 
 // DrillOmissions lists the services that a restore drill did not test, sorted by name.
@@ -114,7 +114,7 @@ func (d Drill) String() string {
 
 // DrillEvent is a line of the answer to POST /v1/drills. The last one has Result or Error.
 type DrillEvent struct {
-	Step   string `json:"step,omitempty"`
+	Step   string `json:"step,omitempty" text:"message"`
 	Done   int64  `json:"done,omitempty"` // bytes downloaded so far, in a step that downloads data
 	Total  int64  `json:"total,omitempty"`
 	Result *Drill `json:"result,omitempty"`

@@ -36,7 +36,7 @@ type KeptCopy struct {
 	Service   string `json:"service"`
 	Container string `json:"container"`
 	Node      string `json:"node"` // name
-	Why       string `json:"why"`
+	Why       string `json:"why" text:"message"`
 }
 
 // CollectedPackages are the unused packages of one node.
@@ -73,7 +73,7 @@ type CollectedState struct {
 	Service   string `json:"service"`
 	Container string `json:"container"`
 	Node      string `json:"node"` // name
-	Why       string `json:"why"`
+	Why       string `json:"why" text:"message"`
 	Last      bool   `json:"last"` // the only one: a last snapshot of it is kept, unless Erased or Unsaved
 	Deleted   bool   `json:"deleted"`
 	Error     string `json:"error,omitempty"`

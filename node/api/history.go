@@ -20,9 +20,10 @@ type GenerationDiff struct {
 // DeployFailure describes the failed instance that caused a deployment to be rolled back.
 type DeployFailure struct {
 	Service string    `json:"service"`
-	Node    string    `json:"node"`   // node name
-	Output  string    `json:"output"` // the last lines of the instance's output
-	At      time.Time `json:"at"`     // when the rollback began: see LogQuery.Until
+	Label   string    `json:"label,omitempty" text:"label"` // as in Instance
+	Node    string    `json:"node"`                         // node name
+	Output  string    `json:"output"`                       // the last lines of the instance's output
+	At      time.Time `json:"at"`                           // when the rollback began: see LogQuery.Until
 }
 
 // HistoryQuery says which generations to describe.

@@ -18,7 +18,7 @@ type DrainedReplica struct {
 	Service string `json:"service"`
 	Node    string `json:"node"`
 	Stays   bool   `json:"stays,omitempty"` // it cannot be replaced now, so a drain does not wait for it
-	Message string `json:"message"`
+	Message string `json:"message" text:"message"`
 }
 
 // DrainRequest is the body of POST /v1/drain.
@@ -69,7 +69,8 @@ type Removal struct {
 type RemovedState struct {
 	System     string     `json:"system"`
 	Service    string     `json:"service"`
-	Generation uint64     `json:"generation"` // 0: nobody else has a snapshot, the state is lost with the node
+	Label      string     `json:"label,omitempty" text:"label"` // as in Instance
+	Generation uint64     `json:"generation"`                   // 0: nobody else has a snapshot, the state is lost with the node
 	At         *time.Time `json:"at"`
 	// Promotion is set if a replica goes on. Generation is then 0, although the state is not lost.
 	Promotion *Promotion `json:"promotion,omitempty"`
@@ -194,7 +195,7 @@ func (c *Client) Infrastructure(ctx context.Context, system string) ([]Inventory
 // Drain says how far the drain of a node has come. A node stays drained while it is off, and after it has returned.
 type Drain struct {
 	SafeToReboot bool   `json:"safe_to_reboot"` // the node is up, and neither a service nor the cluster's quorum depends on it
-	Message      string `json:"message"`
+	Message      string `json:"message" text:"message"`
 }
 
 // Manager says where another manager can be asked, in case the answering node fails or loses its leader.

@@ -95,6 +95,7 @@ type RecoveredSystem struct {
 
 // RecoveredService is a service of a RecoveredSystem.
 type RecoveredService struct {
+	Label    string            `json:"label,omitempty"` // as in Instance
 	Name     string            `json:"name"`
 	Type     string            `json:"type"`
 	Nodes    []string          `json:"nodes"`
@@ -151,12 +152,12 @@ type WholeCopyRequest struct {
 
 // WholeCopy is the answer of POST /v1/restore/whole/copy.
 type WholeCopy struct {
-	Services []string         `json:"services"`           // the selected volumes and databases
-	Backup   string           `json:"backup,omitempty"`   // in a dry run: the id of the selected backup, to send as FromBackup
-	BackupAt time.Time        `json:"backup_at,omitzero"` // when that backup was made
-	Warnings []string         `json:"warnings,omitempty"` // in a dry run: what else is copied along with another system's data
-	Notes    []string         `json:"notes,omitempty"`    // for each service, a sentence that says what was copied, or why nothing was
-	Restores []RestoreRequest `json:"restores,omitempty"` // the requests that restore the copies, in their order
+	Services []string         `json:"services"`                          // the selected volumes and databases
+	Backup   string           `json:"backup,omitempty"`                  // in a dry run: the id of the selected backup, to send as FromBackup
+	BackupAt time.Time        `json:"backup_at,omitzero"`                // when that backup was made
+	Warnings []string         `json:"warnings,omitempty" text:"message"` // in a dry run: what else is copied along with another system's data
+	Notes    []string         `json:"notes,omitempty" text:"message"`    // for each service, a sentence that says what was copied, or why nothing was
+	Restores []RestoreRequest `json:"restores,omitempty"`                // the requests that restore the copies, in their order
 	// HasHostPaths says that a restore would replace a host path. Its plan, which counts the deleted files, can be made only now.
 	HasHostPaths bool `json:"has_host_paths,omitempty"`
 }

@@ -73,7 +73,7 @@ type SnapshotTaken struct {
 	// LeftOut names what of the state is not in the snapshot, with the reason: "app.sock (a socket)".
 	LeftOut []string `json:"left_out"`
 	// Warnings say what a restore of an imported dump may change.
-	Warnings []string `json:"warnings,omitempty"`
+	Warnings []string `json:"warnings,omitempty" text:"message"`
 	// With answers for those of the request.
 	With []SnapshotTaken `json:"with,omitempty"`
 }
@@ -122,7 +122,7 @@ type Restored struct {
 	// Promotion is set if a take-over used a replica, and no snapshot. Service is then its server.
 	Promotion *Promotion `json:"promotion,omitempty"`
 	// Warning says how the stores of the application may now disagree.
-	Warning string `json:"warning,omitempty"`
+	Warning string `json:"warning,omitempty" text:"message"`
 	// With answers for those of the request.
 	With *[]Restored `json:"with,omitempty"`
 	// HostPath says what the restore has changed, if the data is in a host path that services use.

@@ -40,7 +40,7 @@ type TimelineEntry struct {
 	Node       string         `json:"node,omitempty"`       // node name
 	Remote     string         `json:"remote,omitempty"`
 	Size       int64          `json:"size,omitempty"` // bytes
-	Message    string         `json:"message"`
+	Message    string         `json:"message" text:"message"`
 }
 
 // Timeline lists snapshots, backups and restore drills, newest first. An empty system or service matches all. It contacts no backup remote.

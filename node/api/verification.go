@@ -23,7 +23,7 @@ type Verification struct {
 	Node    string        `json:"node"` // node name
 	At      time.Time     `json:"at"`
 	Took    time.Duration `json:"took"` // nanoseconds
-	Reason  string        `json:"reason,omitempty"`
+	Reason  string        `json:"reason,omitempty" text:"message"`
 }
 
 // TestRestore is the verification of one snapshot by POST /v1/check.

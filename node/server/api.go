@@ -66,7 +66,7 @@ func handle(f func(r *http.Request) (any, error)) http.HandlerFunc {
 			v = []any{} // openapi.json promises that an answer is never null
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(v)
+		_ = json.NewEncoder(w).Encode(prepared(r.Context(), v))
 	}
 }
 

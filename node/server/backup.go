@@ -191,7 +191,7 @@ func (n *Server) postDrill(w http.ResponseWriter, r *http.Request) {
 
 func (n *Server) runDrillAsLeader(ctx context.Context, w http.ResponseWriter, req api.DrillRequest) {
 	out, begun := newLines(w), false
-	err := n.cfg.Drills.Drill(ctx, req, func(ev api.DrillEvent) { begun, _ = true, out.send(ev) })
+	err := n.cfg.Drills.Drill(ctx, req, func(ev api.DrillEvent) { begun, _ = true, out.send(prepared(ctx, ev)) })
 	if err != nil && begun {
 		_ = out.send(api.DrillEvent{Error: explain(ctx, err)})
 	} else if err != nil {

@@ -34,22 +34,27 @@ type namedInRequest struct {
 	With     api.Stores `json:"with,omitempty"`
 }
 
-type readerKey struct{}
+type audienceKey struct{}
+
+// audience is what a request's context has for preparing its answer.
+type audience struct {
+	state  func() *state.State
+	system string
+}
 
 // withComposeNames gives a request the names of the model. It runs before the guard, which must judge the same bytes as the handler reads.
 func (n *Server) withComposeNames(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		system := resolveNames(n.cluster.State(), r)
-		reader := func() message.Reader { return view.Reader(n.cluster.State(), system) }
-		h(w, r.WithContext(context.WithValue(r.Context(), readerKey{}, reader)))
+		h(w, r.WithContext(context.WithValue(r.Context(), audienceKey{}, audience{n.cluster.State, system})))
 	}
 }
 
-// resolveNames replaces the Compose names in a request's query or body, and returns its system.
+// resolveNames replaces the Compose names in a request's query or body, and returns the system that it names. A request about the cluster names none.
 func resolveNames(s *state.State, r *http.Request) (system string) {
 	if r.Method != http.MethodPost {
 		query := r.URL.Query()
-		system = cluster.SystemOf(query.Get("system"))
+		system = query.Get("system")
 		if names := strings.Split(query.Get("service"), ","); resolveEach(s, system, r.URL.Path, pointersTo(names)) {
 			query.Set("service", strings.Join(names, ","))
 			r.URL.RawQuery = query.Encode()
@@ -59,7 +64,7 @@ func resolveNames(s *state.State, r *http.Request) (system string) {
 	body, _ := io.ReadAll(io.LimitReader(r.Body, api.MaxRequest+1)) // the handler reports a body that is incomplete or wrong
 	var named namedInRequest
 	isValid := json.Unmarshal(body, &named) == nil
-	system = cluster.SystemOf(named.System)
+	system = named.System
 	names := append(pointersTo(named.Services), &named.Service)
 	for i := range named.With {
 		names = append(names, &named.With[i].Service)
@@ -85,6 +90,7 @@ func resolveEach(s *state.State, system, path string, names []*string) (changed 
 	if !slices.ContainsFunc(names, func(name *string) bool { return *name != "" }) {
 		return false
 	}
+	system = cluster.SystemOf(system)
 	begins := func(prefix string) bool { return strings.HasPrefix(path, prefix) }
 	labels := view.Labels(s, system)
 	resolve := labels.Resolve
@@ -101,13 +107,21 @@ func resolveEach(s *state.State, system, path string, names []*string) (changed 
 	return changed
 }
 
+// prepared returns an answer as the sender of a request sees it.
+func prepared(ctx context.Context, answer any) any {
+	if to, isPublic := ctx.Value(audienceKey{}).(audience); isPublic {
+		return view.PrepareAnswer(to.state(), to.system, answer)
+	}
+	return answer
+}
+
 // explain returns an error as the sender of a request sees it.
 func explain(ctx context.Context, err error) *api.Error {
-	reader, isPublic := ctx.Value(readerKey{}).(func() message.Reader)
+	to, isPublic := ctx.Value(audienceKey{}).(audience)
 	if !isPublic {
 		return cluster.AsError(err)
 	}
-	r := reader()
+	r := view.Reader(to.state(), to.system)
 	e := message.PrepareError(cluster.AsError(err), r.Prepare, message.Plain)
 	if access.Node(ctx) == "" { // another node compares it with the name in its request
 		e.Where = r.Labels.Name(e.Where)

@@ -115,7 +115,7 @@ func PreparePlan(p *api.Plan, reader message.Reader) {
 	}
 	for _, ports := range [][]api.Reservation{p.Ports, p.Released, p.Public} {
 		for i := range ports {
-			ports[i].ContainerPort = labels.ContainerPort(ports[i].Name)
+			ports[i].Label, ports[i].ContainerPort = labels.Services[ports[i].Service], labels.ContainerPort(ports[i].Name)
 		}
 	}
 	for i := range p.Placements {

@@ -9,6 +9,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
+func TestMarkedFieldsOfAnswersArePrepared(t *testing.T) {
+	s := &state.State{}
+	s.Systems = s.Systems.Set("wiki", state.System{Intent: 1})
+	s.Intents = s.Intents.Set(state.SystemKey("wiki", 1), state.Intent{Source: state.Source{Files: map[string][]byte{api.ComposeModelFile: nil},
+		Labels: map[string]string{"volume-db": "volume db"}}})
+	taken := &api.SnapshotTaken{With: []api.SnapshotTaken{{Warnings: []string{"volume-db is large"}}}}
+	if got := view.PrepareAnswer(s, "wiki", taken).(*api.SnapshotTaken); got.With[0].Warnings[0] != "volume db is large" || taken.With[0].Warnings[0] != "volume-db is large" {
+		t.Errorf("the answer is %+v, and its original %+v", got, taken)
+	}
+	copies := view.PrepareAnswer(s, "", []api.DataCopy{{System: "wiki", Service: "volume-db"}, {System: "lab", Service: "volume-db"}}).([]api.DataCopy)
+	if copies[0].Label != "volume db" || copies[1].Label != "" {
+		t.Errorf("%+v", copies)
+	}
+}
+
 func TestLabelsOutliveDeployments(t *testing.T) {
 	project := func(labels map[string]string) state.Source {
 		return state.Source{Files: map[string][]byte{api.ComposeModelFile: nil}, Labels: labels}

@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/security/keyring"
 	"github.com/isonomia-mesh/isonomia/node/security/secrets"
+	"github.com/isonomia-mesh/isonomia/node/view"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -171,6 +172,11 @@ func (t *clusterRecovery) planAllSystems(ctx context.Context, s *state.State) (e
 		default:
 			s, _ = state.Apply(s, s.Index+1, t.planSystem(ctx, s, &sys, t.src.backup.Snapshots))
 		}
+		reader := view.Reader(old, name)
+		for i, service := range sys.Services {
+			sys.Services[i].Label, sys.Services[i].Notes = reader.Labels.Services[service.Name], reader.PrepareAll(service.Notes)
+		}
+		sys.Reason, sys.Warnings = reader.Prepare(sys.Reason), reader.PrepareAll(sys.Warnings)
 		t.out.Systems = append(t.out.Systems, sys)
 	}
 	return err
