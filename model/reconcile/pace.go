@@ -12,7 +12,7 @@ import (
 // only a few move at a time. A system that has lost an instance gains nothing from waiting, and never waits.
 const (
 	// SystemsAtOnce is how many systems may be moving before the others wait on their drained node.
-	SystemsAtOnce = 3
+	SystemsAtOnce = 2
 	// MovePatience is how long one move counts towards SystemsAtOnce, so that a large or stuck move cannot hold up a drain.
 	MovePatience = 30 * time.Second
 )
