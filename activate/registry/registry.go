@@ -88,15 +88,22 @@ func (l *Registry) Made(in activate.Instance) error {
 // Activate marks the component as active, by this instance and attempt.
 func (l *Registry) Activate(in activate.Instance) error {
 	if e, ok, err := read(l.active(in)); err == nil && ok && e.ID == in.ID && e.Attempt == in.Attempt {
-		return l.remove(l.garbage(in)) // a repetition: it did not start again
-	}
-	if err := os.MkdirAll(filepath.Dir(l.garbage(in)), 0o700); err != nil { // Deactivate may find the disk full
-		return err
+		return l.prepareGarbageMark(in) // a repetition: it did not start again
 	}
 	if err := l.write(l.active(in), in); err != nil {
 		return err
 	}
-	return l.remove(l.garbage(in))
+	return l.prepareGarbageMark(in)
+}
+
+// prepareGarbageMark gives the active mark its name as a garbage mark too, which counts for nothing while the component is active. So Deactivate
+// needs no space. A rename would not do, because XFS refuses it on a full disk if the directory must grow.
+func (l *Registry) prepareGarbageMark(in activate.Instance) error {
+	if err := errors.Join(os.MkdirAll(filepath.Dir(l.garbage(in)), 0o700), l.remove(l.garbage(in))); err != nil {
+		return err
+	}
+	_ = os.Link(l.active(in), l.garbage(in)) // Deactivate has other ways
+	return nil
 }
 
 // Owns reports whether in may stop the component: no other instance has activated it since.
@@ -110,12 +117,13 @@ func (l *Registry) Deactivate(in activate.Instance) error {
 	if _, ok, err := read(l.active(in)); err != nil || !ok {
 		return err
 	}
-	if err := l.write(l.garbage(in), in); err != nil {
-		if os.Rename(l.active(in), l.garbage(in)) != nil { // a rename needs no space, and a stop must work on a full disk
+	if err := l.write(l.garbage(in), in); err != nil { // a stop must work on a full disk
+		if _, missing := os.Lstat(l.garbage(in)); missing != nil && os.Link(l.active(in), l.garbage(in)) != nil {
 			return err
 		}
-		defer l.tell()
-		return errors.Join(durable.SyncDir(filepath.Dir(l.garbage(in))), durable.SyncDir(filepath.Dir(l.active(in))))
+		if err := durable.SyncDir(filepath.Dir(l.garbage(in))); err != nil {
+			return err
+		}
 	}
 	return l.remove(l.active(in))
 }

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func instance(id string, attempt int) activate.Instance {
@@ -68,6 +70,17 @@ func TestLife(t *testing.T) {
 	is("deleted", l.Deleted(a), nil)
 	is("deleted again", l.Deleted(a), nil)
 	is("forgotten", l.Deletable(a), refused)
+}
+
+func TestDeactivateNeedsNoNewName(t *testing.T) {
+	t.Parallel()
+	l, a := Open(testkit.MountDisk(t, "ext4", 8<<20)), instance("a", 1)
+	testkit.Check(t, l.Activate(a))
+	testkit.Check(t, exec.Command("chattr", "+i", filepath.Dir(l.garbage(a))).Run())
+	testkit.Check(t, l.Deactivate(a), l.Deletable(a))
+	if list, err := l.Garbage(t.Context()); err != nil || len(list) != 1 || list[0].ID != "a" {
+		t.Errorf("%+v, %v", list, err)
+	}
 }
 
 func TestDamage(t *testing.T) {
