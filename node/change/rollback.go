@@ -35,7 +35,8 @@ func planEffectiveRollback(s *state.State, system string, req api.PlanRequest) (
 		}
 		earlier, _ := s.Intent(system, s.LastIntentThatRan(system, target.Parent))
 		if len(earlier.Source.Files) == 0 {
-			if _, failed := timelines.WayBackOf(s, system, sys.Intent-1); failed && req.WithState { // it undoes what the failed deploy wrote
+			if undo, failed := timelines.WayBackOf(s, system, sys.Intent-1); failed && req.WithState { // it undoes only what the failed deploy wrote
+				to = undo.Generation
 				break
 			}
 			return change{}, noEarlierDeployment()

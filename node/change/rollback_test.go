@@ -45,6 +45,38 @@ func TestRollbacksPassOverWhatIsNoUpdate(t *testing.T) {
 	}
 }
 
+// With no update to undo, the data must not go back to the time of a deployment that was no update.
+func TestRollbackWithStateUndoesOnlyTheFailedDeploy(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Upgrade()
+	model := func(version int) string {
+		return fmt.Sprintf("service \"db\" {\n type = \"process\"\n run { command = [\"v%d\"] }\n state {}\n}\n", version)
+	}
+	deployAs := func(version, instances int) {
+		source := modeltest.Source(model(version))
+		source.Project = []byte("the Compose files")
+		c.Data = fmt.Sprint("before ", instances)
+		c.Must(c.Plan(model(instances)).Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, At: modeltest.Epoch})...)
+	}
+	for instances := range 2 { // the same model with other instances, as after down and up
+		deployAs(0, instances)
+		c.Settle()
+	}
+	deployAs(2, 2)
+	for c.Instance("db").Phase != state.Starting {
+		for _, r := range c.S.SystemInstances("default") {
+			c.Advance(r)
+		}
+	}
+	c.Fail("db")
+	c.Decide()
+	c.Settle()
+	if u, err := planEffectiveRollback(c.S, "default", api.PlanRequest{WithState: true}); err != nil || u.draft.Target != 2 {
+		t.Errorf("it goes to deployment %d: %v", u.draft.Target, err)
+	}
+}
+
 // Only a real switchover is passed over, whatever a person gave as the reason for an update, and whichever release recorded it.
 func TestRollbackPassesOverSwitchoversOnly(t *testing.T) {
 	t.Parallel()

@@ -100,6 +100,9 @@ func (s step) changeRecords(w world, c Command, d DataSet, h history) history {
 		return s.replace(d, h, s.saved(d, h, max(h.snapshot, h.deleted+1)), true)
 	case c.Verb == RollbackWithState && len(w.earlier) > 0:
 		return s.rollBack(w, d, h)
+	case c.Verb == RollbackWithState && len(w.updates) > 0: // with no update to undo, it can only undo what a failed one has written
+		failed := w.updates[len(w.updates)-1]
+		return s.replace(d, h, h.during(failed, failed), true)
 	}
 	return h
 }
