@@ -33,7 +33,7 @@ func (n *Deployer) readSQLPackages(ctx context.Context, s *state.State, req api.
 	if diags.HasErrors() {
 		return nil, nil, nil // the errors are reported when the model is composed
 	}
-	if err := n.fetchPlanPackages(ctx, req.Packages); err != nil {
+	if err := n.fetchPlanPackages(ctx, cluster.SystemOf(req.System), req.Packages); err != nil {
 		return nil, nil, err
 	}
 	schemas = map[string]state.Schema{}
@@ -49,14 +49,14 @@ func (n *Deployer) readSQLPackages(ctx context.Context, s *state.State, req api.
 }
 
 // fetchPlanPackages makes sure that this node has the packages that a plan needs.
-func (n *Deployer) fetchPlanPackages(ctx context.Context, packages map[string]string) error {
+func (n *Deployer) fetchPlanPackages(ctx context.Context, system string, packages map[string]string) error {
 	here := map[string]bool{} // many services may share one package
 	for _, service := range state.SortedKeys(packages) {
 		if here[packages[service]] {
 			continue
 		}
 		fetching, cancel := context.WithTimeout(ctx, 10*time.Second+n.Cluster.Raft.Slack())
-		err := n.Content.Fetch(fetching, packages[service])
+		_, err := n.Content.FetchToDeploy(fetching, system, packages[service])
 		cancel()
 		if err != nil {
 			return fmt.Errorf("the package of %s: %w", service, err)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -208,6 +209,30 @@ func TestReplicate(t *testing.T) {
 	err := from.ReplicateFor(t.Context(), "", []string{strings.Repeat("ab", 32)})
 	if api.CodeOf(err) != api.CodeNotFound {
 		t.Errorf("a package that no node has: %v", err)
+	}
+}
+
+func TestFullDiskNeedsOnlyNewPackages(t *testing.T) {
+	t.Parallel()
+	s := stateOf("a", "b")
+	s.Nodes = s.Nodes.Set("a", state.Node{ID: "a", Name: "a", Server: true}).Set("b", state.Node{ID: "b", Name: "b", Server: true})
+	stores, dir := newStores(t, s), testkit.MountTmpfs(t, t.TempDir(), "size=256k")
+	small, err := snapshotstore.Open(dir, snapshotstore.Options{})
+	testkit.Check(t, err)
+	defer small.Close()
+	full := stores["b"]
+	full.cfg.Objects = small
+	_ = os.WriteFile(filepath.Join(dir, "filler"), make([]byte, 1<<20), 0o600) // it takes what there is
+	deployed, added := treetest.Put(t, stores["a"].cfg.Objects, map[string]string{"f": "1"}), treetest.Put(t, stores["a"].cfg.Objects, map[string]string{"f": "2"})
+	then := *s
+	then.Systems = s.Systems.Set("shop", state.System{Name: "shop", Intent: 1})
+	then.Intents = s.Intents.Set(state.SystemKey("shop", 1), state.Intent{System: "shop", Number: 1, Packages: map[string]string{"web": deployed}})
+	full.cfg.Replica.(*replica).now(&then)
+	if err := full.ReplicateFor(t.Context(), "shop", []string{deployed}); err != nil {
+		t.Errorf("a deployed package: %v", err)
+	}
+	if err := full.ReplicateFor(t.Context(), "shop", []string{deployed, added}); err == nil {
+		t.Error("a new package is not missed")
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -26,21 +28,39 @@ const (
 // ReplicateFor copies the packages of a system to a second manager, if the cluster has one, so that they survive the loss of this node. A worker gets
 // only the packages of its own services, because mounted files may hold passwords.
 func (c *Store) ReplicateFor(ctx context.Context, system string, pkgs []string) error {
-	pkgs = slices.Compact(slices.Sorted(slices.Values(pkgs)))
-	for _, pkg := range pkgs {
+	var here []string
+	for _, pkg := range slices.Compact(slices.Sorted(slices.Values(pkgs))) {
 		id, err := snapshotstore.ParseID(pkg)
 		if err != nil {
 			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q is not a package id", pkg)}
 		}
-		if err := c.Fetch(ctx, id.String()); err != nil {
+		isHere, err := c.FetchToDeploy(ctx, system, id.String())
+		if err != nil {
 			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("package %.12s is not on this node and cannot be fetched from another: %v", pkg, err), Hint: "Deploy again: that uploads the missing files. Packages of old generations are deleted when a disk is nearly full."}
 		}
+		if isHere {
+			here = append(here, pkg)
+		}
 	}
-	if len(pkgs) == 0 {
+	if len(here) == 0 {
 		return nil
 	}
-	c.uploads.pinTrees(pkgs, time.Now())
-	return c.copyToOthers(ctx, system, pkgs, copies-1)
+	c.uploads.pinTrees(here, time.Now())
+	return c.copyToOthers(ctx, system, here, copies-1)
+}
+
+// FetchToDeploy is Fetch for a package of a new deployment. On a full disk it does without a package that the system has already, because the
+// deployment may be the one that frees space.
+func (c *Store) FetchToDeploy(ctx context.Context, system, pkg string) (isHere bool, err error) {
+	if err = c.Fetch(ctx, pkg); !disk.IsFull(err) {
+		return err == nil, err
+	}
+	s := c.cfg.Replica.State()
+	deployed, _ := s.Intent(system, s.Systems.At(system).Intent)
+	if slices.Contains(slices.Collect(maps.Values(deployed.Packages)), pkg) {
+		return false, nil
+	}
+	return false, err
 }
 
 // copyToOthers asks other managers, the leader first, to hold trees, until enough do.
