@@ -184,6 +184,9 @@ func TestRestartOnAFullDisk_Long(t *testing.T) {
 	if r := cli(t, n, "restart", "db"); r.Code != ExitFailed || !strings.Contains(r.Stderr, "the restart was refused") || pidOn(t, n, "db") != pid {
 		t.Fatalf("restart: exit %d: %s%s", r.Code, r.Stdout, r.Stderr)
 	}
+	if r := cli(t, n, "drain", "--yes", n.Name); r.Code != ExitFailed || !strings.Contains(r.Stderr, "keeps filling it") {
+		t.Fatalf("drain: exit %d: %s%s", r.Code, r.Stdout, r.Stderr)
+	}
 	deployed(t, cli(t, n, "stop", "web")) // it does not wait for the restart
 	empty()
 	deployed(t, cli(t, n, "start", "web"))

@@ -66,17 +66,30 @@ func (a *Agent) checkRoomToReplace(ctx context.Context, s *state.State, r state.
 	if len(replaced) == 0 || i.keepsRoomForStart(ctx) || a.replacesLargestLayer(ctx, s, r.System) {
 		return ctx.Err()
 	}
-	i.layers.probing.Lock()
-	defer i.layers.probing.Unlock()
-	isTaken := true
-	_, err := a.whileFrozen(ctx, nil, replaced, func(time.Time) {
-		disk.ReleaseSpare(i.cfg.Dir, disk.ForRepair)
-		isTaken = i.runsShortOf(ctx, 1)
-	})
+	isTaken, err := a.isFreedSpaceTaken(ctx, replaced)
 	if err == nil && isTaken {
 		return stays{fmt.Errorf("the disk of %s is full, so the service keeps running as it is: it could not start again. isonomia status shows how to free space", i.cfg.Name)}
 	}
 	return cmp.Or(err, ctx.Err())
+}
+
+// IsDiskKeptFull reports whether the disk has no room, and a program takes all that is freed. No data can be saved then.
+func (a *Agent) IsDiskKeptFull(ctx context.Context, _ struct{}) (bool, error) {
+	if _, isFull := a.instances.fullDisk(); !isFull || a.instances.keepsRoomForStart(ctx) {
+		return false, nil
+	}
+	return a.isFreedSpaceTaken(ctx, nil)
+}
+
+// isFreedSpaceTaken frees some spare space, and watches it while the instances with these sorted keys are paused.
+func (a *Agent) isFreedSpaceTaken(ctx context.Context, paused []string) (isTaken bool, err error) {
+	a.instances.layers.probing.Lock()
+	defer a.instances.layers.probing.Unlock()
+	_, err = a.whileFrozen(ctx, nil, paused, func(time.Time) {
+		disk.ReleaseSpare(a.cfg.Dir, disk.ForRepair)
+		isTaken = a.instances.runsShortOf(ctx, 1)
+	})
+	return isTaken, err
 }
 
 func (i *instances) keepsRoomForStart(ctx context.Context) bool {

@@ -37,6 +37,8 @@ var callCompareHostPath = rpc.Call[agent.HostPathComparison, api.HostPathChange]
 // callStoreUnused has no Timeout, because it takes a snapshot of the unused volume or database that it names.
 var callStoreUnused = rpc.Call[string, struct{}]{Pattern: "POST /store-unused", From: rpc.Managers, Idempotent: true}
 
+var callIsDiskKeptFull = rpc.Call[struct{}, bool]{Pattern: "POST /kept-full", From: rpc.Managers, Idempotent: true, Timeout: 4 * time.Second}
+
 // callDeletion tells the leader that a node is deleting data, or has finished.
 var callDeletion = rpc.Call[reconcile.Deletion, rpc.None]{Pattern: "POST /deletion", From: rpc.Managers, Idempotent: true, Timeout: deletionReportTimeout}
 
@@ -96,5 +98,6 @@ func (n *Nodes) PeerHandlers() []rpc.Handler {
 		rpc.Serve(callHandover, n.handleHandover),
 		rpc.Serve(callShun, n.handleShun),
 		rpc.Serve(callStoreUnused, n.storeUnusedHere),
+		rpc.Serve(callIsDiskKeptFull, n.Agent.IsDiskKeptFull),
 	}
 }

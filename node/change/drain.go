@@ -37,6 +37,9 @@ func (n *Nodes) Drain(ctx context.Context, req api.DrainRequest) (api.Node, erro
 		return api.Node{}, err
 	}
 	node, _, err := decideDrain(s, req, func(string) bool { return true })
+	if err == nil && !req.Undo {
+		err = n.checkRoomToSave(ctx, s, node)
+	}
 	if err != nil {
 		return api.Node{}, err
 	}
@@ -49,6 +52,21 @@ func (n *Nodes) Drain(ctx context.Context, req api.DrainRequest) (api.Node, erro
 	}
 	n.Emit(api.Event{Kind: "drain", Message: "node " + node.Name + " " + what})
 	return api.Node{ID: node.ID, Name: node.Name}, nil
+}
+
+// checkRoomToSave refuses to drain a node whose services would stop, and then be unable to save their data for the move.
+func (n *Nodes) checkRoomToSave(ctx context.Context, s *state.State, node state.Node) error {
+	for _, r := range s.Instances.Refs(node.ID + "/") {
+		if node.Down || !r.Managed || r.Replicates || r.OnMirror() || r.Spec.HostPath != "" {
+			continue
+		}
+		if isFull, _ := rpc.On(ctx, callIsDiskKeptFull, n.Cluster.All, node.ID, struct{}{}, n.Agent.IsDiskKeptFull); !isFull { // a silent node may be drained
+			return nil
+		}
+		return &api.Error{Code: api.CodeConflict, Hint: "isonomia status --all shows how to free space.",
+			Message: fmt.Sprintf("node %s was not drained: its disk is full and a program keeps filling it, so its services could not save their data for the move", node.Name)}
+	}
+	return nil
 }
 
 // decideDrain returns the node, and the State in which the request is granted. It refuses to drain a node with data of
