@@ -99,15 +99,17 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 			}
 			if damaged != "" && !last && !req.Strays {
 				c.Error = "the damaged data is not in any snapshot: isonomia gc --strays deletes it"
-			} else {
-				c = deleteUnlessDryRun(req, c, func() error {
-					t := g.instances.targetIn(mod, r, in)
-					err := g.deleteState(ctx, t, deletion{evenDamaged: damaged != "" && req.Strays})
-					if errors.Is(err, errNoRoomForLastSnapshot) {
-						unsaved = append(unsaved, unsavedData{t, len(out), disk.Measure(ctx, in.StateDir)})
-					}
-					return err
-				})
+			} else if !req.DryRun {
+				t := g.instances.targetIn(mod, r, in)
+				err := g.deleteState(ctx, t, deletion{evenDamaged: damaged != "" && req.Strays})
+				if reason, isKept := errors.AsType[keptError](err); isKept {
+					kept = append(kept, api.KeptCopy{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: string(reason)})
+					continue
+				}
+				if errors.Is(err, errNoRoomForLastSnapshot) {
+					unsaved = append(unsaved, unsavedData{t, len(out), disk.Measure(ctx, in.StateDir)})
+				}
+				c = deleteUnlessDryRun(req, c, func() error { return err })
 			}
 			out = append(out, c)
 		}
@@ -250,6 +252,11 @@ type deletion struct {
 	unsaved     bool // its last snapshot does not fit on the disk, and is not tried again
 }
 
+// keptError is a result of reconcile.WhyKept. It can change during one gc, because the other nodes delete their data at the same time.
+type keptError string
+
+func (e keptError) Error() string { return string(e) }
+
 // deleteState deletes one state, after checking under the lock that it is still garbage.
 func (g *Garbage) deleteState(ctx context.Context, t data.Target, how deletion) error {
 	defer g.deleting.Lock(t.Spec.CustodyKey())()
@@ -266,7 +273,7 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, how deletion) 
 		return errors.New("the data is needed again, so it was not deleted")
 	}
 	if reason := reconcile.WhyKept(s, t.Spec, g.prober(ctx)); reason != "" {
-		return errors.New(reason)
+		return keptError(reason)
 	}
 	if host := g.hostOf(t); host != "" && !s.HasInstanceIn(t.Spec.System, state.Active, func(r state.Instance) bool { return r.Service == host && r.Node == g.cfg.Node && !r.Replicates }) {
 		marks, ok := t.Module.(interface{ Forget(activate.Instance) error })

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -89,6 +91,12 @@ func (a *Agent) warmOnce(ctx context.Context, s *state.State, r state.InstanceSp
 	if err := a.instances.roomOnServer(ctx, s, r, c.Size); err != nil {
 		return 0, err
 	}
+	if c.Failure != "" {
+		if !r.OnMirror() {
+			err = a.cfg.States.MakeRoomToReceive(ctx, s, snap, t.Stage)
+		}
+		return 0, cmp.Or(err, errors.New(c.Failure))
+	}
 	if a.instances.isMirrorUnavailable(r) { // its mirror has yet to come here
 		return c.Fresh, a.cfg.States.Reach(ctx, s, snap)
 	}
@@ -113,10 +121,18 @@ func (a *Agent) HandleWarm(ctx context.Context, body []byte) ([]byte, error) {
 			d, err = a.cfg.States.CompleteWarmCopy(ctx, s, t, d)
 		}
 	}
-	if err != nil {
-		return nil, err
+	c := rpc.WarmCopy{ID: d.Snapshot.ID, Fresh: d.Fresh, Encrypted: d.Snapshot.Encrypted, Remote: d.Snapshot.Remote}
+	var size budget.Amount
+	if err == nil {
+		size = budget.Amount{Bytes: a.cfg.States.Room(ctx, d.Snapshot), Inodes: d.Snapshot.Files}
+	} else { // the other node must still learn whether the data fits, before the service stops
+		c, size = rpc.WarmCopy{Failure: err.Error()}, disk.Measure(ctx, a.instances.of(s, r.InstanceSpec, 0).StateDir)
 	}
-	return json.Marshal(rpc.WarmCopy{ID: d.Snapshot.ID, Fresh: d.Fresh, Size: a.cfg.States.Room(ctx, d.Snapshot), Files: d.Snapshot.Files, Encrypted: d.Snapshot.Encrypted, Remote: d.Snapshot.Remote})
+	if system, _ := a.instances.fullDisk(); system.IsExhausted() && system.IsFilledBy(size) { // until it stops, it may take all spare space
+		size = size.Plus(system.Free).Plus(system.Spare(budget.SpareParts))
+	}
+	c.Size, c.Files = size.Bytes, size.Inodes
+	return json.Marshal(c)
 }
 
 // save stops an instance whose state moves and saves it.

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -62,6 +63,9 @@ func (m steppedFiles) Dump(ctx context.Context, in activate.Instance, dir string
 }
 
 func (m steppedFiles) Locate(ctx context.Context, in activate.Instance, final bool) (p activate.Payload, describe statedir.Describe, err error) {
+	if !final && m.life.site.warmCopiesFail.Load() {
+		return p, nil, errors.New("no warm copy")
+	}
 	err = m.life.step("dump live "+in.Service, func() (err error) {
 		p, describe, err = m.Module.Locate(ctx, in, final)
 		return err

@@ -41,7 +41,8 @@ type site struct {
 	news     broadcast     // of the log
 	arrivals chan struct{} // capacity 1: a moment is waiting
 
-	loadsFail atomic.Bool // the disks have no room for any load
+	loadsFail      atomic.Bool // the disks have no room for any load
+	warmCopiesFail atomic.Bool
 
 	// Only the test's goroutine uses these.
 	ledger  ledger

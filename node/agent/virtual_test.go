@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"os"
@@ -10,9 +11,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
+	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 var update = flag.Bool("update", false, "write the orders of steps in testdata")
@@ -174,6 +178,45 @@ func TestFailedRestoreReturnsToUntouchedData(t *testing.T) {
 		}
 		s.loadsFail.Store(false)
 		s.restore()
+	}}.run(t, strike{})
+}
+
+func TestMoveWithoutWarmCopyChecksForRoom(t *testing.T) {
+	small := testkit.MountTmpfs(t, t.TempDir(), "nr_inodes=30")
+	story{"move-without-room", 2, sharedFiles, func(s *site) {
+		succeeds(s.t, os.MkdirAll(paths(s.machine("n2").dir).stage("default", ""), 0o700))
+		succeeds(s.t, os.RemoveAll(paths(s.machine("n2").dir).stage("default", "db")))
+		succeeds(s.t, os.Symlink(small, paths(s.machine("n2").dir).stage("default", "db")))
+		many := filepath.Join(paths(s.holder().dir).state("default", "db"), "many")
+		for n := range 40 {
+			succeeds(s.t, os.MkdirAll(filepath.Join(many, fmt.Sprint(n)), 0o700))
+		}
+		s.warmCopiesFail.Store(true)
+		before, text := s.db(), s.model+modeltest.Pin(`db = ["n2"]`)
+		if err := s.deploy(s.log.MustCompose(text), modeltest.Source(text)); err == nil || !strings.Contains(err.Error(), "inodes are needed") || s.db().Claim != before.Claim {
+			s.t.Errorf("the move ends with %v, and db has the claim %d after %d", err, s.db().Claim, before.Claim)
+		}
+		s.warmCopiesFail.Store(false)
+		succeeds(s.t, os.RemoveAll(many))
+	}}.run(t, strike{})
+}
+
+// The reason to keep a copy can arise between gc's two checks.
+func TestCopyThatMustStayIsNoFailureOfGC(t *testing.T) {
+	story{"gc-keeps-late", 2, ownState, func(s *site) {
+		s.pin("n2")
+		succeeds(s.t, s.machine("n1").request(func(ctx context.Context, a *Agent) error {
+			answers := []error{nil, errNoAnswer}
+			a.Garbage.cfg.Probe = func(context.Context, string) (err error) {
+				err, answers = answers[0], answers[1:]
+				return err
+			}
+			collected, kept, err := a.Garbage.Run(ctx, api.GCRequest{System: "default"})
+			if len(collected) > 0 || len(kept) != 1 {
+				s.t.Errorf("gc reports %+v, and keeps %+v", collected, kept)
+			}
+			return err
+		}))
 	}}.run(t, strike{})
 }
 

@@ -112,6 +112,8 @@ type WarmCopy struct {
 	Fresh uint64 `json:"fresh"` // bytes that the snapshot added to its node's deduplicated storage
 	Size  int64  `json:"size"`  // bytes that the data takes on a disk
 	Files int64  `json:"files,omitempty"`
+	// Failure says why there is no copy. Size and Files are then those of the data's directory.
+	Failure string `json:"failure,omitempty"`
 
 	Encrypted bool   `json:"encrypted,omitempty"`
 	Remote    string `json:"remote,omitempty"` // the backup remote that has the snapshot instead of the node, if any

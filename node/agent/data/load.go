@@ -204,6 +204,15 @@ func (d *Store) write(ctx context.Context, snap state.Snapshot, dir string, opts
 // Warm fetches a copy of a state that is still changing elsewhere, and unpacks it into a stage for a later Load. If
 // there is no room, the error satisfies disk.IsFull.
 func (d *Store) Warm(ctx context.Context, s *state.State, snap state.Snapshot, stage Stage) error {
+	return d.warmWith(ctx, s, snap, stage, d.bytesToReceive(ctx, s, snap, stage))
+}
+
+// MakeRoomToReceive is the first step of Warm, for data of which only the size is known.
+func (d *Store) MakeRoomToReceive(ctx context.Context, s *state.State, snap state.Snapshot, stage Stage) error {
+	return d.makeRoomInStage(ctx, stage, budget.Amount{Bytes: d.bytesToReceive(ctx, s, snap, stage), Inodes: snap.Files})
+}
+
+func (d *Store) bytesToReceive(ctx context.Context, s *state.State, snap state.Snapshot, stage Stage) int64 {
 	need := snap.Size // as files; those of an earlier copy go as these come
 	if !d.holdsAny(s, snap) && snap.Remote == "" {
 		need *= 2 // in the store
@@ -211,7 +220,19 @@ func (d *Store) Warm(ctx context.Context, s *state.State, snap state.Snapshot, s
 	if snap.Remote != "" { // there may be no room for more than one copy
 		need -= disk.Used(ctx, string(stage))
 	}
-	return d.warmWith(ctx, s, snap, stage, need)
+	return need
+}
+
+// makeRoomInStage frees space for files in a stage, or fails. Those that it has already are subtracted from the inodes.
+func (d *Store) makeRoomInStage(ctx context.Context, stage Stage, need budget.Amount) error {
+	if _, err := stage.path(""); err != nil {
+		return err
+	}
+	if disk.Same(string(stage), d.cfg.Objects.Dir()) {
+		d.makeRoomOnDisk(ctx, need.Bytes)
+	}
+	need.Inodes -= disk.Measure(ctx, string(stage)).Inodes
+	return disk.RoomForFiles(string(stage), need)
 }
 
 // warmWith needs so many bytes at the stage.
@@ -220,11 +241,7 @@ func (d *Store) warmWith(ctx context.Context, s *state.State, snap state.Snapsho
 	if err != nil {
 		return err
 	}
-	if disk.Same(string(stage), d.cfg.Objects.Dir()) {
-		d.makeRoomOnDisk(ctx, need)
-	}
-	inodes := snap.Files - disk.Measure(ctx, string(stage)).Inodes
-	if err := disk.RoomForFiles(string(stage), budget.Amount{Bytes: need, Inodes: inodes}); err != nil {
+	if err := d.makeRoomInStage(ctx, stage, budget.Amount{Bytes: need, Inodes: snap.Files}); err != nil {
 		return err
 	}
 	defer d.cfg.Objects.Hold().Release() // State does not know this copy
