@@ -196,6 +196,42 @@ func TestRestartOnAFullDisk_Long(t *testing.T) {
 	deployed(t, cli(t, n, "restart", "db"))
 }
 
+// The agent and the keeper start while the kernel has no memory for BPF programs. Afterwards nothing of that may remain.
+func TestErrorsAtTheStartPass_Long(t *testing.T) {
+	needs(t, "/usr/bin/strace")
+	c := real(t, 1)
+	n := c.Node(0)
+	deployed(t, n.Deploy(Model{Services: []Service{{Name: "web"}}}))
+	c.AwaitSettled(smokeTimeout, 1)
+	trouble := func() error {
+		status, err := n.API().Status(t.Context(), api.DefaultSystem, true)
+		for _, p := range status.Problems {
+			if p.Severity != api.SeverityInfo {
+				err = errors.Join(err, errors.New(p.Message))
+			}
+		}
+		return err
+	}
+	n.KillAgentAndKeeper()
+	n.Start(WithWrapper("/usr/bin/strace", "-D", "-f", "-qq", "-o", "/dev/null", "-e", "trace=bpf", "-e", "inject=bpf:error=ENOMEM"))
+	Await(t, "that status shows the errors", smokeTimeout, func() error {
+		if err := trouble(); err == nil || !strings.Contains(err.Error(), "cannot allocate memory") {
+			return fmt.Errorf("it says: %w", err)
+		}
+		return nil
+	})
+	process, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.lastAgent().cmd.Process.Pid))
+	succeeded(t, err)
+	_, rest, _ := strings.Cut(string(process), "TracerPid:")
+	var tracer int
+	if _, err := fmt.Sscan(rest, &tracer); err != nil || tracer <= 0 {
+		t.Fatalf("the agent is not traced: %v", err)
+	}
+	succeeded(t, syscall.Kill(tracer, syscall.SIGKILL))
+	Await(t, "a healthy status", smokeTimeout, trouble)
+	settledAnswers(t, c, 1, "1")
+}
+
 // TestBrokenDisk_Long: a leader whose disk takes no more writes, because it was made read-only or broke, or because it stalls, is
 // replaced, says so, and does not lead again before it is well.
 func TestBrokenDisk_Long(t *testing.T) {
