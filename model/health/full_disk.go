@@ -83,7 +83,7 @@ func (e *problemChecker) checkFullDisk(n state.Node) (hint string) {
 }
 
 func (e *problemChecker) describeFiles(f ServiceFiles) (what, remedy, command string) {
-	instances := slices.DeleteFunc(e.s.ServiceInstances(f.System, f.Service), func(r state.Instance) bool { return r.Obsolete })
+	instances := slices.DeleteFunc(slices.Clone(e.s.ServiceInstances(f.System, f.Service)), func(r state.Instance) bool { return r.Obsolete })
 	switch {
 	case f.Kind == FilesLeftByMove:
 		return "the files that " + f.Service + " left there when it moved take", "delete those files", "isonomia gc --service " + f.Service

@@ -58,3 +58,15 @@ func TestOnlyARunningContainerIsSuggestedForExec(t *testing.T) {
 		}
 	}
 }
+
+// The other checks read the same cached list of instances.
+func TestNamingFilesChangesNoInstance(t *testing.T) {
+	c := modeltest.NewCluster(t, 1)
+	c.Run(modeltest.Service("web", ""))
+	c.Deploy(strings.Replace(modeltest.Service("web", ""), `"run"`, `"run", "2"`, 1))
+	e := problemChecker{s: c.S.Still()}
+	e.describeFiles(ServiceFiles{System: "default", Service: "web", Kind: FilesOfData})
+	if all := e.s.ServiceInstances("default", "web"); len(all) != 2 || all[0].Key == "" || all[1].Key == "" {
+		t.Errorf("the instances are now %+v", all)
+	}
+}
