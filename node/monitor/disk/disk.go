@@ -163,8 +163,15 @@ type Watch struct {
 	filling problems.Filling
 }
 
-// New returns a Watch whose disk counts as healthy until Run has found something else.
-func New(cfg Config) *Watch { return &Watch{cfg: cfg, changed: make(chan struct{}, 1)} }
+// New returns a Watch whose disk counts as healthy until Run has found something else, unless it is full already. Otherwise a restart of the agent
+// would end that problem for a moment.
+func New(cfg Config) *Watch {
+	w := &Watch{cfg: cfg, changed: make(chan struct{}, 1)}
+	if c := checkDisk(cfg.Dir, false); c.err == nil && c.FileSystem().IsFull() {
+		w.last, w.health = c, c.diagnose(cfg.Dir, false)
+	}
+	return w
+}
 
 // Changed returns a channel that signals when the result of Sick or Outlook changes. It supports one reader.
 func (w *Watch) Changed() <-chan struct{} { return w.changed }

@@ -50,6 +50,9 @@ func TestRoomOnAFullDisk(t *testing.T) {
 	if _, err := log.Write(make([]byte, 16<<10)); !IsFull(err) {
 		t.Errorf("the disk is not full: %v", err)
 	}
+	if New(w.cfg).Sick() == "" {
+		t.Error("a new agent takes the disk for healthy")
+	}
 	keepRoom(true)
 	if _, err := log.Write(make([]byte, 16<<10)); err != nil {
 		t.Errorf("the log gets no spare space: %v", err)
