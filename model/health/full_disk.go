@@ -93,7 +93,7 @@ func (e *problemChecker) describeFiles(f ServiceFiles) (what, remedy, command st
 			command = "isonomia up --force-recreate " + f.Service
 		}
 		return "the files that " + f.Service + " has written outside its volumes take", "recreate the container, which deletes those files", command
-	case len(instances) == 0:
+	case len(instances) == 0 && f.Kind != FilesOfHostPath: // gc leaves the files of a host path
 		return "the files of " + f.Service + " take", "it is not deployed, so delete it with its snapshots, or delete what you do not need from " + PlainText(f.Path, maxAlertTextBytes), "isonomia gc --keep 0 --service " + f.Service
 	}
 	what, remedy = "the files of "+f.Service+" take", "enlarge the disk, or delete what you do not need from "+PlainText(f.Path, maxAlertTextBytes)

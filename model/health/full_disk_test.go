@@ -27,6 +27,7 @@ func TestWhatFillsADisk(t *testing.T) {
 		"small files":                  {noInodes, []ServiceFiles{data, layer}, []string{"9000 of the 10000 inodes"}, 2},
 		"left by a move":               {noBytes, []ServiceFiles{files("default", "web", FilesLeftByMove, 6e7, 1)}, []string{"isonomia gc --service web"}, 2},
 		"undeployed":                   {noBytes, []ServiceFiles{files("default", "old", FilesOfData, 9e8, 1)}, []string{"isonomia gc --keep 0 --service old"}, 2},
+		"an undeployed host path":      {noBytes, []ServiceFiles{files("default", "old", FilesOfHostPath, 9e8, 1)}, []string{"do not need from /d/old isonomia df"}, 2},
 		"nothing of a service":         {noBytes, []ServiceFiles{files("default", "web", FilesOfContainer, 4e7, 1)}, []string{"isonomia df n1"}, 1},
 		"another system":               {noBytes, []ServiceFiles{files("other", "secret", FilesOfContainer, 9e8, 1)}, []string{"isonomia status --all"}, 1},
 	} {

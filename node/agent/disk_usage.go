@@ -41,10 +41,22 @@ func isEmptyDir(dir string) bool {
 	return statedir.Walk(dir, func(*statedir.Entry) error { return fs.ErrExist }) == nil
 }
 
+// hostPathsOf also lists the paths of undeployed services, because down leaves their files.
 func (i *instances) hostPathsOf(s *state.State) (all []health.ServiceFiles) {
+	paths := map[string]string{} // by component
+	for component, held := range s.Custody.All() {
+		if held.Node == i.cfg.Node {
+			paths[component] = s.PolicyOf(component).HostPath
+		}
+	}
 	for _, r := range s.Instances.Refs(i.cfg.Node + "/") {
-		if r.Spec.HostPath != "" && !r.Obsolete {
-			all = append(all, health.ServiceFiles{System: r.System, Service: r.Service, Kind: health.FilesOfHostPath, Path: hostpath.Resolve(r.Spec.HostPath)})
+		if !r.Obsolete {
+			paths[r.CustodyKey()] = r.Spec.HostPath
+		}
+	}
+	for _, component := range state.SortedKeys(paths) {
+		if system, service, _ := state.SplitCustodyKey(component); paths[component] != "" {
+			all = append(all, health.ServiceFiles{System: system, Service: service, Kind: health.FilesOfHostPath, Path: hostpath.Resolve(paths[component])})
 		}
 	}
 	return all

@@ -12,6 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 func TestDeletingALayerIsRetried(t *testing.T) {
@@ -40,4 +42,14 @@ func TestDeletingALayerIsRetried(t *testing.T) {
 		}
 		return ""
 	})
+}
+
+func TestHostPathOfAnUndeployedServiceIsMeasured(t *testing.T) {
+	s := modeltest.NewCluster(t, 1).S
+	s.Custody = s.Custody.Set(state.CustodyKey("shop", "photos", types.Volume), state.Custody{Node: "id-n1"})
+	s.Policies = s.Policies.Set("shop/photos", state.StatePolicy{HostPath: "/srv/photos", Former: true})
+	i := &instances{cfg: Config{Node: "id-n1"}}
+	if got := i.hostPathsOf(s); len(got) != 1 || got[0].Path != "/srv/photos" {
+		t.Errorf("%+v", got)
+	}
 }
