@@ -18,15 +18,15 @@ import (
 // textsNotForCompose lists the folders, files and functions whose texts a Compose project cannot reach, by the reason.
 var textsNotForCompose = map[string][]string{
 	"TestWrongSettingsAreExplainedInYAML tries what a Compose file reaches": {"model/config/"},
-	"they write or explain HCL and Nix": {"cli/scaffold/", "cli/disnix/", "cli/ids.go", "cli/init.go", "cli/secrets.go", "model/ids/", "node/client/source/infrastructure.go",
+	"they write or explain HCL and Nix": {"cli/scaffold/", "cli/disnix/", "cli/ids.go", "cli/init.go", "model/ids/", "node/client/source/infrastructure.go",
 		"node/client/compose/translate.go:Text"},
-	"they are about the agent's configuration file": {"cli/installer/", "cli/agent.go", "node/monitor/doctor/judge.go"},
+	"they are about the agent's configuration file": {"cli/installer/", "node/monitor/doctor/judge.go"},
 	"they are for types of services that only HCL has": {"activate/modules/mysql/", "activate/modules/postgresql/", "activate/modules/sqlite/", "activate/modules/dbserver/",
-		"model/plan/rights.go", "model/plan/diff/rights.go", "model/types/postgresql_settings.go"},
+		"model/plan/rights.go", "model/plan/collations.go:checkLocale", "model/plan/diff/rights.go", "model/types/postgresql_settings.go"},
 	"they are for programs outside containers": {"activate/process/causes.go:listensElsewhere", "activate/process/container.go:suggestContainer", "activate/process/identity.go",
 		"node/agent/rights.go", "node/session/target.go", "node/build/", "node/client/source/builds.go", "node/client/ignored.go"},
 	"they are about settings that the translation never writes, or always": {"activate/image/volumes/layout.go:Check", "model/plan/compose.go:files", "model/plan/connection.go:evaluateSelfStateDir",
-		"None", "model/plan/placement.go:unstick", "model/plan/ports.go:takeAssigned",
+		"model/plan/exposure.go", "model/plan/placement.go:unstick", "model/plan/ports.go:takeAssigned",
 		"model/plan/ports.go:checkSockets", "model/plan/virtual.go:warnOfRestartForPublicAddress"},
 	"they follow a check of the language": {"node/client/source/volumes.go", "node/client/source/images.go:ImageNotes", "node/view/cost.go"},
 	"package wording rewords them":        {"model/state/update.go", "node/api/message/wording/"},
@@ -56,7 +56,7 @@ func TestComposeUsersGetNoHCL(t *testing.T) {
 			if !ok || literal.Kind != token.STRING {
 				return true
 			}
-			if text, _ := strconv.Unquote(literal.Value); !testkit.HCLAdvice.MatchString(text) || notAdvice.MatchString(text) {
+			if text, _ := strconv.Unquote(literal.Value); !strings.Contains(text, " ") || !testkit.HCLAdvice.MatchString(text) || notAdvice.MatchString(text) {
 				return true
 			}
 			if isFormForHCL(literal, stack) {

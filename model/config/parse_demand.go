@@ -189,7 +189,7 @@ func (p *parser) checkOnDemand(d *serviceDecl) {
 		}
 	}
 	if len(d.Ports) == 0 && !p.isDependedOn(d.Name) && d.OnDemand.Schedule == "" && d.OnDemand.Every == 0 {
-		p.rep.fail(at, `Add port "main" {} or a schedule, or remove on_demand.`, "nothing could wake service %q: it has no port and no schedule, and no service depends on it", d.Name)
+		p.rep.fail(at, "Add "+inLanguage(at, "a port under expose", `port "main" {}`)+" or a schedule, or remove on_demand.", "nothing could wake service %q: it has no port and no schedule, and no service depends on it", d.Name)
 	}
 }
 

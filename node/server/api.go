@@ -38,8 +38,7 @@ func (n *Server) handler() http.Handler {
 		}
 	}
 	mux.HandleFunc("/", handle(func(r *http.Request) (any, error) {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: "there is no " + r.Method + " " + r.URL.Path,
-			Hint: "The node may run an earlier release: compare with isonomia version, and upgrade it."}
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "there is no " + r.Method + " " + r.URL.Path, Hint: api.UnknownRouteHint}
 	}))
 	return namesSystems(mux)
 }

@@ -32,7 +32,7 @@ func TestMirror(t *testing.T) {
 		"only room":   {web + "    volumes: [/a]\nx-isonomia: {mirror_free: 20G}", "", "5: mirror_free sets the free space on a mirror's disk, but there is no mirror"},
 		"no unit":     {web + "    volumes: [/a]\nx-isonomia: {mirror: true, mirror_free: 20}", "", `5: mirror_free cannot be "20"`},
 		"number":      {web + "    volumes: [/a]\nx-isonomia: {mirror: 2}", "", "5: mirror must be true or false"},
-		"half":        {all + both + "volumes: {aa: {}, bb: {x-isonomia: {mirror: false}}}", "", `6: "volume-bb" has mirror: false`},
+		"half":        {all + both + "volumes: {aa: {}, bb: {x-isonomia: {mirror: false}}}", "", `6: volume bb has mirror: false`},
 	} {
 		m := load(t, c.yaml, nil).Translate(nil)
 		var says string

@@ -73,7 +73,8 @@ func TestDown(t *testing.T) {
 		"-v web volume-ext":                   {undeploy: "web path-srv volume-ext", delete: "web volume-ext"},
 		"-v volume-both":                      {refusal: "other Compose files"},
 		"-v /srv":                             {refusal: "never removes or deletes the host path /srv"},
-		"-v cache":                            {refusal: "no service, volume or mount cache"},
+		"-v cache":                            {undeploy: "web path-srv volume-cache", delete: "volume-cache"},
+		"cache":                               {refusal: "no service, volume or mount cache"}, // without -v, the history that may have such a service is not read
 		"-v --no-files":                       {undeploy: ofBase + ofTools + ofDebug, delete: "db web tool volume-both volume-cache volume-db volume-own" + ofDebug},
 		"-v --no-files --when-down":           {delete: "db web tool volume-both volume-cache volume-db volume-own" + ofDebug, edit: func(d *Deployed) { d.Down = true }},
 		"-v --when-down":                      {delete: "db web volume-both volume-cache volume-db", edit: func(d *Deployed) { d.Down = true }},
