@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/api/message/wording"
 )
 
 func newBackupCommand(c *console) *cobra.Command {
@@ -104,11 +103,12 @@ func describeUploads(ctx context.Context, client *api.Client) string {
 
 func printBackupOutcomes(c *console, kind string, outcomes []api.BackupOutcome) {
 	for _, o := range outcomes {
+		name := kind + cmp.Or(o.Label, o.Name)
 		if o.Summary != "" {
-			c.sayf("%s", oneLine(kind+o.Name+": "+wording.Plain(o.Summary)))
+			c.sayf("%s", oneLine(name+": "+o.Summary))
 		}
 		if o.Failure != "" {
-			c.failText(&api.Error{Message: kind + o.Name + ": " + o.Failure, Hint: o.Hint}, nil)
+			c.failText(&api.Error{Message: name + ": " + o.Failure, Hint: o.Hint}, nil)
 		}
 	}
 }

@@ -120,7 +120,7 @@ func (c *console) renderImages(rows []api.ServiceImage) string {
 		if !row.Created.IsZero() {
 			age = ago(c.now(), row.Created)
 		}
-		t.row(plain(row.Service), plain(cmp.Or(name.Repository, "(not from a registry)")), plain(name.Tag), plain(row.Version),
+		t.row(plain(cmp.Or(row.Label, row.Service)), plain(cmp.Or(name.Repository, "(not from a registry)")), plain(name.Tag), plain(row.Version),
 			plain(image.ShortDigest(cmp.Or(row.Digest, row.Package))), plain(age), describeUpdate(row, p))
 		if u := row.Update; u != nil {
 			moved = moved || u.Moved != nil && name.Digest == ""

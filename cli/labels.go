@@ -18,6 +18,14 @@ func displayName(service, label string, index *int) string {
 	return api.InstanceLabel(cmp.Or(label, service), index)
 }
 
+// storageLabel returns the label of a volume or mount, and "" for any other instance.
+func storageLabel(in api.Instance) string {
+	if (label.Set{Services: map[string]string{in.Service: in.Label}}).IsStorage(in.Service) {
+		return in.Label
+	}
+	return ""
+}
+
 // serviceArguments describes the arguments of a command that name services.
 type serviceArguments struct {
 	all     bool // every argument is a service name, not only the first

@@ -127,7 +127,7 @@ func portName(r api.Reservation) string {
 // servicePort returns "web.http", or "web:80" for a port of a Compose project.
 func servicePort(r api.Reservation) string {
 	if r.ContainerPort != 0 {
-		return r.Service + ":" + strconv.Itoa(r.ContainerPort)
+		return cmp.Or(r.Label, r.Service) + ":" + strconv.Itoa(r.ContainerPort)
 	}
 	return r.Service + "." + r.Name
 }

@@ -93,7 +93,7 @@ func (c *console) renderPulledImages(results []client.PulledImage) string {
 		default:
 			result = cell{image.ShortDigest(cmp.Or(old.Digest, old.Package)) + " → " + image.ShortDigest(pulled.Digest), p.yellow}
 		}
-		t.row(plain(pulled.Service), plain(image.ParseName(pulled.Name).String()), result)
+		t.row(plain(c.labels.Of(pulled.Service)), plain(image.ParseName(pulled.Name).String()), result)
 	}
 	if slices.ContainsFunc(results, func(pulled client.PulledImage) bool { return pulled.Changed }) {
 		return t.render(width) + c.prepare("\nNothing has restarted. To deploy these images: isonomia up\n")

@@ -203,7 +203,7 @@ func leaderText(leader string) string {
 // sortedInstances orders by service and node, the newest generation first. A Compose project's mounts and volumes come last.
 func sortedInstances(list []api.Instance) []api.Instance {
 	return slices.SortedStableFunc(slices.Values(list), func(a, b api.Instance) int {
-		return cmp.Or(cmp.Compare(a.Label, b.Label), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index), cmp.Compare(b.Generation, a.Generation))
+		return cmp.Or(cmp.Compare(storageLabel(a), storageLabel(b)), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index), cmp.Compare(b.Generation, a.Generation))
 	})
 }
 

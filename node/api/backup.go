@@ -95,6 +95,7 @@ type BackupReport struct {
 // BackupOutcome is the result of a backup task for one service's data (SYSTEM/SERVICE) or one remote.
 type BackupOutcome struct {
 	Name    string `json:"name"`
+	Label   string `json:"label,omitempty"` // Name in the words of a Compose file, if they differ
 	Summary string `json:"summary,omitempty" text:"message"`
 	Failure string `json:"failure,omitempty" text:"message"`
 	Hint    string `json:"hint,omitempty" text:"message"`

@@ -67,8 +67,9 @@ type ImageVersion struct {
 type ServiceImage struct {
 	ImageVersion
 	Service  string `json:"service"`
-	Platform string `json:"platform"` // as in "linux/amd64"
-	Package  string `json:"package"`  // id of the image's package in the cluster
+	Label    string `json:"label,omitempty" text:"label"` // as in Instance
+	Platform string `json:"platform"`                     // as in "linux/amd64"
+	Package  string `json:"package"`                      // id of the image's package in the cluster
 	// Update describes newer images in the registry. It is absent unless the registry was queried.
 	Update *ImageUpdate `json:"update,omitempty"`
 }

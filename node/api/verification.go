@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -30,6 +31,7 @@ type Verification struct {
 type TestRestore struct {
 	System     string `json:"system"`
 	Service    string `json:"service"`
+	Label      string `json:"label,omitempty" text:"label"` // as in Instance
 	Generation uint64 `json:"generation"`
 	Verification
 	// Unverifiable is set if no node could try the restore, because the service is not deployed or uses a third-party module.
@@ -38,7 +40,7 @@ type TestRestore struct {
 
 // String describes the result in one human-readable line.
 func (t TestRestore) String() string {
-	name := fmt.Sprintf("snapshot %d of %s", t.Generation, t.Service)
+	name := fmt.Sprintf("snapshot %d of %s", t.Generation, cmp.Or(t.Label, t.Service))
 	if t.System != DefaultSystem {
 		name += " in system " + t.System
 	}

@@ -200,7 +200,7 @@ func deploymentError(in *api.Instance, code, what, why string) error {
 		return &api.Error{Code: code, Message: appendReason(what, why), Hint: "see isonomia history, and isonomia events"}
 	}
 	return &ServiceError{Service: in.Service, Node: in.Node, Output: in.Output,
-		Err: api.Error{Code: code, Message: appendReason(what, cmp.Or(why, in.Reason)), Where: in.Service + " on " + in.Node, Hint: "see isonomia logs " + in.Service}}
+		Err: api.Error{Code: code, Message: appendReason(what, cmp.Or(why, in.Reason)), Where: cmp.Or(in.Label, in.Service) + " on " + in.Node, Hint: "see isonomia logs " + in.Service}}
 }
 
 // dependentsByService returns, for each service, those that wait for it to start.

@@ -118,7 +118,7 @@ func (u *backupRun) run(ctx context.Context) (taskOutcome, error) {
 		return taskOutcome{}, err
 	}
 	return taskOutcome{backup: state.BackupRecord{ID: made.ID, At: made.Time.UTC(), Setup: snapshots.SetupDigest(u.from)}, copies: u.changedOffsiteCopies(copies, made.Time.UTC()),
-		summary: fmt.Sprintf("backup %s has %s and %s; %s sent", made.ID, countWithNoun(len(copies), "state"), countWithNoun(len(u.next.Packages), "package"), units.Bytes(u.to.Progress().Uploaded))}, nil
+		summary: fmt.Sprintf("backup %s has %s and %s; %s sent", made.ID, countWithNoun(len(copies), "snapshot"), countWithNoun(len(u.next.Packages), "package"), units.Bytes(u.to.Progress().Uploaded))}, nil
 }
 
 // addServiceSnapshots uploads a service's snapshots, and returns those that the backup now has. An unreadable snapshot is replaced by the next best,

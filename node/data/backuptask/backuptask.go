@@ -57,6 +57,11 @@ func (n *Runner) Run(ctx, lasting context.Context, kind state.RemoteTask, req ap
 		out.Snapshots = append(n.snapshotAllForBackup(lasting, s, req.System), n.snapshotUndeployedForBackup(lasting, s, req.System, names)...)
 		out.Snapshots = append(out.Snapshots, unsavedHostPaths(s, req.System)...)
 	}
+	for i, o := range out.Snapshots {
+		if label := view.Prepare(s, "", o.Name); label != o.Name {
+			out.Snapshots[i].Label = label
+		}
+	}
 	index, err := n.requestBackupTask(lasting, names, task)
 	if err != nil {
 		return api.BackupReport{}, err

@@ -99,6 +99,9 @@ func (s Set) appendWord(message, previous, word string) string {
 		}
 		return message + s.Of(name) + ending
 	}
+	if service, hasType := strings.CutSuffix(word, "/volume"); hasType && s.IsStorage(service) { // as in SERVICE/TYPE
+		return message + s.Of(service)
+	}
 	if service, _, _ := strings.Cut(name, "@"); s.isGenerated(service) && (previous != "volume" || service != name) {
 		return message + strings.Replace(word, service, s.Name(service), 1)
 	}
