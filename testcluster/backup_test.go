@@ -117,7 +117,7 @@ func TestBackupToADirectory(t *testing.T) {
 	add := []string{"backup", "remote", "add", "far", "file://" + dataDir + "/far"}
 	says(t, cli(t, n, add...), 1, "isonomia recovery-key FILE", "--confirm")
 	deployed(t, cli(t, n, "recovery-key", key))
-	says(t, cli(t, n, add...), 0, "will restart default/notes.", "no data to manage: default/web.", "offsite = false: default/cache", "not visible on n2")
+	says(t, cli(t, n, add...), 0, "will restart default/notes.", "no data to manage: default/web.", "offsite is turned off: default/cache", "not visible on n2")
 	says(t, cli(t, n, "backup", "run"), 0, "default/notes: snapshot", "has 1 snapshot")
 
 	var status []api.BackupStatus

@@ -31,7 +31,7 @@ func TestComposeDataMoveIn_Long(t *testing.T) {
 	}
 	deployed(t, in(leftByDocker))
 
-	says(t, in("isonomia deploy -y"), ExitFailed, "Docker's volume theirs", "--import volume-theirs=PATH")
+	says(t, in("isonomia deploy -y"), ExitFailed, "Docker's volume theirs", "--import theirs=PATH")
 	says(t, in("isonomia plan --import volume-theirs=old.tgz"), 0, "in shop_db", "--from-docker", "starts with the imported data")
 	says(t, in("isonomia deploy -y --start-empty --import volume-theirs=cut.tgz"), ExitFailed, "import cut.tgz")
 	for _, command := range []string{"deploy -y", "up"} {
@@ -46,8 +46,8 @@ func TestComposeDataMoveIn_Long(t *testing.T) {
 		".env again key orders Monday Friday rows 640:1000:2 644:999:1 600:0:1600000000")
 	p.prints("user", "echo mine >> /seed/file; : > /theirs/new; cat /seed/file /theirs/orders", "s mine Monday")
 
-	says(t, in(moveIn), ExitFailed, "nothing was imported", "volume-theirs")
-	says(t, in("isonomia up --from-docker"), ExitFailed, "nothing was imported", "volume-db")
+	says(t, in(moveIn), ExitFailed, "nothing was imported", "volume theirs")
+	says(t, in("isonomia up --from-docker"), ExitFailed, "nothing was imported", "volume db")
 	says(t, in("isonomia undeploy -y --system shop user dir-seed; isonomia deploy -y"), 0, "starts with its existing data on n1")
 	p.prints("user", "cat /seed/file", "s mine")
 

@@ -83,7 +83,7 @@ func TestCompose_Long(t *testing.T) {
 	p.write("conf/web.conf", "v2\n")
 	says(t, p.cli("deploy", "--yes", p.dir), 0, "secret DB_PASSWORD changed", "edits arrive: ./conf/web.conf")
 	says(t, p.cli("snapshot", "shared", "./first"), 0, "volume shared", "mount ./first")
-	says(t, p.cli("snapshots", "shared"), 0, "\nvolume-shared ")
+	says(t, p.cli("snapshots", "shared"), 0, "\nshared ")
 	says(t, p.cli("logs", "--grep", "started", "My_DB"), 0, "container started")
 	p.prints("web", "echo $URL; cat /etc/web.conf", "db://me:hush-two@My_DB v2")
 	p.prints("my-db", "cat /data/row /run/secrets/key", "kept hush-two")

@@ -40,7 +40,7 @@ func TestMirrorThatDoesNotMount(t *testing.T) {
 		deployed(t, l.project.cli("snapshot"))
 		l.breakReplicaAndCutPrimary()
 		problem := l.awaitProblem("primary_failing", "which is down")
-		if !regexp.MustCompile(`does not mount on ` + l.replica.Name + `.*other copy is on ` + l.primary.Name + `.*volume-data@\d`).MatchString(problem.Message) {
+		if !regexp.MustCompile(`does not mount on ` + l.replica.Name + `.*other copy is on ` + l.primary.Name + `.* data@\d`).MatchString(problem.Message) {
 			t.Errorf("the problem does not name the ways out: %s", problem.Message)
 		}
 		says(t, l.project.cli("restore", "--take-over", "--yes"), ExitFailed, "has another copy")

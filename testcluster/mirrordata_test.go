@@ -98,7 +98,7 @@ func TestMirrorComesAndGoes_Long(t *testing.T) {
 	primary, _ := p.awaitPair()
 	says(t, p.cli("gc", "--yes"), ExitDone, "is on the mirror now")
 	says(t, cli(t, p.node, "df"), ExitDone, "MIRROR OF", "primary", "copy", "volume files")
-	says(t, p.cli("snapshot", "mirror-disk"), ExitFailed, "app, volume-files")
+	says(t, p.cli("snapshot", "mirror-disk"), ExitFailed, "app, volume files")
 
 	deployed(t, p.cli("snapshot"))
 	p.note("plain back mirrored", "mistake")

@@ -355,7 +355,7 @@ func TestMirror_Long(t *testing.T) {
 		l.without(l.primary, func() { deployed(t, l.project.cli("promote", "web", "--yes")) })
 	})
 	says(t, l.project.cli("rollback", "--dry-run"), 0, "mirror-disk") // it would undo the line, not the switchover
-	if r := l.project.cli("restore", "web", "--dry-run"); !strings.Contains(r.Stderr, "Name its volumes: volume-data") {
+	if r := l.project.cli("restore", "web", "--dry-run"); !strings.Contains(r.Stderr, "Name its volumes: volume data") {
 		t.Errorf("restore of a program: %s", r.Stderr)
 	}
 	l.round("power cut", (*mirrorLab).cutPrimary)

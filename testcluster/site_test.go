@@ -178,7 +178,7 @@ func TestRecoveredSiteCannotCommit_Long(t *testing.T) {
 
 	n = replaceSite(t, c, 1).Node(0)
 	for _, flag := range []string{"--dry-run", "--yes"} {
-		cliSays(t, n, false, "default/postgres cannot commit transactions: strict = true", "recover", "--from", siteRemote, "--recovery-key-file", key, flag)
+		cliSays(t, n, false, "default/postgres cannot commit transactions: the setting strict", "recover", "--from", siteRemote, "--recovery-key-file", key, flag)
 	}
 	cliSays(t, n, true, ", down, ", "status")
 }

@@ -19,6 +19,7 @@ func TestIn(t *testing.T) {
 		"isonomia snapshot --system my-app volume-cache dir-my-files": "isonomia snapshot --system my-app volume:cache './my files'",
 		"isonomia undeploy volume-db my-app":                          "isonomia undeploy volume:db my_app",
 		"add --service volume-db":                                     "add --service volume:db",
+		"add --import volume-db=PATH.":                                "add --import db=PATH.",
 		"see volume-db-data@3":                                        "see db_data@3",
 		`service "volume-db" and service "my-app"`:                    `volume db and service "my_app"`,
 		"volume-db's data is in system my-app":                        "volume db's data is in system my-app",

@@ -29,8 +29,10 @@ func (s Set) In(message string) string {
 		switch {
 		case slices.Contains(beforeOtherNames, previous), strings.HasSuffix(out, explicitVolumePrefix):
 			out += word
+		case previous == "--import":
+			out += s.argument(word, true)
 		case inCommand || strings.HasPrefix(previous, "--"):
-			out += s.argument(command, word)
+			out += s.argument(word, inCommand && slices.Contains(dataCommands, command))
 		default:
 			out = s.appendWord(out, previous, word)
 		}
@@ -51,14 +53,14 @@ var beforeOtherNames = []string{"system", "System", "project", "node", "remote",
 // dataCommands resolve their arguments with ResolveData.
 var dataCommands = []string{"snapshot", "snapshots", "restore", "drill", "backup", "promote"}
 
-// argument returns a word of a suggested command, such as volume-db@3, with the Compose name.
-func (s Set) argument(command, word string) string {
-	service, _, _ := strings.Cut(word, "@")
+// argument returns a word of a suggested command, such as volume-db@3 or volume-db=PATH, with the Compose name.
+func (s Set) argument(word string, isForData bool) string {
+	service := word[:strings.IndexAny(word+"@", "@=")]
 	if !s.isGenerated(service) {
 		return word
 	}
 	name := s.ExplicitName(service)
-	if slices.Contains(dataCommands, command) {
+	if isForData {
 		name = s.Name(service)
 	}
 	return shellword.Quote(name) + word[len(service):]
