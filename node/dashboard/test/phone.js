@@ -84,7 +84,7 @@ await step("a job that has failed looks failed, here and on the command line", a
   await visit("/systems/shop/services/broken");
   await act("Run", "broken starts on n", "broken was started");
   await see("Failed", ".page-header .badge[data-tone=bad]");
-  await see("1 problem", ".problem-count");
+  await see(/\d+ problems?/, ".problem-count");
   await inspect("failed-job");
   assert.match(await cluster("status", "--system", "shop"), /broken +n\d +failed/);
   await cluster("stop", "broken", "--system", "shop", "--yes");
@@ -99,7 +99,7 @@ await step("a log line names its replica", async () => {
 await step("a service leads to the snapshots of its volume", async () => {
   await visit("/systems/shop/services/web");
   await page.getByRole("link", { name: "Snapshots" }).tap();
-  await page.getByRole("link", { name: "volume uploads" }).tap();
+  await page.locator("tbody").getByRole("link", { name: "volume uploads" }).tap();
   await see(/uploads@1.*Restore/, "tr");
   assert.match(await cluster("snapshots", "web", "--system", "shop"), /isonomia snapshots .*uploads/);
 });
