@@ -21,7 +21,7 @@ func Destination(s *state.State, system string) string {
 	nodes := map[string]bool{}
 	var addresses []string
 	for _, r := range s.SystemInstances(system) {
-		if n := s.Nodes.At(r.Node); moved[r.Service] && r.First >= since && !r.Obsolete && !n.Down {
+		if n := s.Nodes.At(r.Node); moved[r.Service] && r.First >= since && !r.Obsolete && !n.Down && !r.Job && !r.IsJob() { // clients do not look for jobs
 			nodes[n.Name+" ("+n.Host+")"] = true
 			addresses = append(addresses, outsideAddresses(s, r)...)
 		}

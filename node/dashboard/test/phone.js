@@ -222,7 +222,7 @@ await step(
     await see(/volume orders from snapshot.*old[^]*volume uploads from snapshot/, "dialog .plan");
     await inspect("plan-take-over");
     await button("Take over", dialog()).tap();
-    await see(/Took over volume orders and volume uploads. The services of shop continue on n\d \([\d.]+\)/, "dialog");
+    await see(/Took over volume orders and volume uploads. The services of shop continue on n\d \([\d.]+\)\./, "dialog");
     await see(/shop.*Ready/, "dialog .system-condition");
     await inspect("taken-over");
     await button("Close", dialog()).tap();

@@ -64,8 +64,12 @@ function CopyButton({ text, name = text }) {
 /** @param {string} text @param {string} name */
 export const copyButton = (text, name) => h(CopyButton, { text, name });
 
+/** A browser would break a line after the dashes of an option. @param {string} text */
+const wholeWords = (text) =>
+  text.split(/( )/).map((word) => (word.includes("-") ? html`<span class="word">${word}</span>` : word));
+
 /** @param {string} text */
-export const copyable = (text) => html`<code>${text}</code>${h(CopyButton, { text })}`;
+export const copyable = (text) => html`<code>${wholeWords(text)}</code>${h(CopyButton, { text })}`;
 
 /** @param {string} text */
 export const commandLine = (text) => html`<div class="command">${icon("terminal")}${copyable(text)}</div>`;

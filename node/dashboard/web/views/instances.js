@@ -2,7 +2,6 @@
 import { table } from "../components/lists.js";
 import { status, urgentFirst } from "../components/status.js";
 import { copyable, dotted, indexMark, muted, nodeName, serviceName, time } from "../components/text.js";
-import { NONE } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { totalUsed } from "./services.js";
@@ -43,7 +42,7 @@ export function Instances({ instances, namedBy }) {
     [
       [namedBy, (instance) => [namedBy === "Node" ? nodeName(instance.node) : serviceName(instance), indexMark(instance.index)]],
       ["Status", phase],
-      ["Version", ({ version }) => version ?? muted(NONE), "wide"],
+      ["Version", ({ version }) => version, "wide"],
       ["Addresses", addresses, "wide"],
       ["Processor", ({ row }) => totalUsed(usage.get(row), "cpu"), "number"],
       ["Memory", ({ row }) => totalUsed(usage.get(row), "memory"), "number"],

@@ -71,7 +71,9 @@ export function Logs({ system, service, instances }) {
   const choose = (event) => setNode(event.currentTarget.value);
   const nothing = search
     ? empty("search", "No line matches", "A search that contains capital letters is case-sensitive.")
-    : empty("scroll-text", "No output", `What ${service} writes to stdout and stderr appears here.`);
+    : log.unanswered
+      ? empty("scroll-text", "No output on the nodes that answer", "Each node keeps the output of its own instances.")
+      : empty("scroll-text", "No output", `What ${service} writes to stdout and stderr appears here.`);
   return html`
     <div class="stack">
       <div class="row wrap">

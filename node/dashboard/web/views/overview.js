@@ -59,7 +59,7 @@ function systemCard({ system, condition, summary, services, instances, generatio
         ${urls[0] && html`<p class="small clip">${urls[0]}${urls.length > 1 && muted(` and ${urls.length - 1} more`)}</p>`}
       </div>
       <div class="cells" aria-hidden="true">${cells}</div>
-      <p class="small clip">${summary}</p>
+      <p class="small">${summary}</p>
     </a>
   `;
 }

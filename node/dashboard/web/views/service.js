@@ -130,7 +130,7 @@ export function Service({ overview, system, service, tab }) {
   const graph = useQuery("/v1/graph", { system }).data;
   const described = graph?.services.find(({ name }) => name === service);
   const actions = status && state ? actionsOf(status, state, instances) : [];
-  const isOut = state?.condition !== "ready" || instances.some(({ stranded }) => stranded);
+  const isOut = !["ready", "idle", "stopped"].includes(state?.condition ?? "") || instances.some(({ stranded }) => stranded);
 
   function content() {
     if (tab === "logs") return h(Logs, { system, service, instances });
@@ -156,7 +156,7 @@ export function Service({ overview, system, service, tab }) {
       parents: [[system, systemLink(system)]],
       badge: state && badge(state.condition, conditionText(state)),
       about: dotted(
-        state && `${state.ready} of ${state.wanted} ready`,
+        state && !instances.some(({ job }) => job) && `${state.ready} of ${state.wanted} ready`,
         described?.description ?? described?.shown_type ?? described?.type,
         run && lastRun(run),
       ),

@@ -43,7 +43,7 @@ export function Services({ status: { system, services, instances, replicas = [] 
         html`${statusText(row.condition, conditionText(row))}<p class="muted note">${row.condition !== "ready" && row.reason}</p>`,
     ],
     ["Ready", ({ ready, wanted }) => `${ready} of ${wanted}`],
-    ["Version", ({ name }) => versions(name) || muted(NONE), "wide"],
+    ["Version", ({ name }) => versions(name) || null, "wide"],
     ["Nodes", ({ name }) => [nodes(name), standbys(name)]],
     ["Processor", ({ name }) => totalUsed(usage.get(name), "cpu"), "number"],
     ["Memory", ({ name }) => totalUsed(usage.get(name), "memory"), "number"],

@@ -22,7 +22,7 @@ export function SnapshotsOfUsedData({ system, used }) {
       "Snapshots of the data that it uses",
       table(used, [
         ["Data", (name) => link(serviceLink(system, name, "snapshots"), serviceLabel(system, name))],
-        ["Newest", (name) => time(kept.get(name)?.find(({ stray }) => !stray)?.at, "No snapshot yet")],
+        ["Newest", (name) => time(kept.get(name)?.find(({ stray }) => !stray)?.at, "No snapshot yet"), "number"],
         ["Kept", (name) => kept.get(name)?.length ?? 0, "number"],
       ]),
     );
