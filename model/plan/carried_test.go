@@ -104,7 +104,7 @@ func TestDatabaseDoesNotMoveIntoAnOlderServer(t *testing.T) {
 	if e == nil {
 		t.Fatal("not refused")
 	}
-	c.says(e.Hint(), `"pg", set version = 17`)
+	c.says(e.Hint(), `"pg" with version 17 or later`)
 }
 
 func TestServerIsCheckedWhenItIsComposed(t *testing.T) {

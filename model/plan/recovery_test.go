@@ -224,7 +224,7 @@ func TestRecoveryKnowsWhatServersLack(t *testing.T) {
 	for name, c := range map[string]struct{ nodes, installed, unplaced, blocked string }{
 		"no programs":     {"m1 m2", "", "not on m1: pg: the node has no PostgreSQL server installed: install PostgreSQL 15 there", ""},
 		"another version": {"m1 m2", "17::", "the node has PostgreSQL 17, but the data needs version 15: install PostgreSQL 15 there", ""},
-		"one node":        {"m1", "15::", "", "strict = true needs a replica"},
+		"one node":        {"m1", "15::", "", "the setting strict needs a replica"},
 		"all is there":    {"m1 m2", "15::", "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -33,12 +33,12 @@ type CheckRequest struct {
 // NodeCheck is the result of checking one node's store; POST /v1/check answers with one for each node.
 type NodeCheck struct {
 	Node     string        `json:"node"`
-	Problems []string      `json:"problems" text:"message"` // what is damaged; it is set aside
-	Healed   int           `json:"healed"`                  // packages and snapshots that were made whole from other nodes
-	Lost     []string      `json:"lost"`                    // those that no node has completely, with their missing parts
-	Error    string        `json:"error,omitempty"`         // why the check could not run
-	Restored []string      `json:"restored,omitempty"`      // the snapshots that were verified, for people
-	Unusable int           `json:"unusable,omitempty"`      // how many of Problems are snapshots whose test restore failed
+	Problems []string      `json:"problems" text:"message"`           // what is damaged; it is set aside
+	Healed   int           `json:"healed"`                            // packages and snapshots that were made whole from other nodes
+	Lost     []string      `json:"lost" text:"message"`               // those that no node has completely, with their missing parts
+	Error    string        `json:"error,omitempty"`                   // why the check could not run
+	Restored []string      `json:"restored,omitempty" text:"message"` // the snapshots that were verified, for people
+	Unusable int           `json:"unusable,omitempty"`                // how many of Problems are snapshots whose test restore failed
 	Objects  int64         `json:"objects"`
 	Bytes    int64         `json:"bytes"`
 	Took     time.Duration `json:"took"` // nanoseconds

@@ -174,7 +174,7 @@ func (w *deploymentWatcher) outcomeError() error {
 			last.Why = strings.TrimPrefix(last.Why+"; the rollback is stuck too, and is being retried", "; ")
 		}
 		if last.Service != "" { // the instance may have disappeared before any status showed it
-			w.failed = &api.Instance{Service: last.Service, Node: last.Node, Output: last.Output}
+			w.failed = &api.Instance{Service: last.Service, Label: last.Status.Labels[last.Service], Node: last.Node, Output: last.Output}
 		}
 		return withUndoHint(deploymentError(w.failed, api.CodeRolledBack, kind+" was rolled back", last.Why), last.WayBack)
 	case api.OutcomeAborted:
