@@ -1,7 +1,7 @@
 /** Fields in which the API may send null for an empty list. The generated types rely on decode to replace it. */
 export const LISTS = new Set(
   `alerts attributes backends certificates changes edges entries holders hosts instances members nodes paths plans
-  problems reasons receivers series services silences steps systems times upstreams urls warnings`.split(/\s+/),
+  problems reasons receivers remotes series services silences steps systems times upstreams urls warnings`.split(/\s+/),
 );
 
 /**

@@ -5,7 +5,7 @@ import { empty, loaded, partial } from "../components/page.js";
 import { commandLine, indexMark } from "../components/text.js";
 import { clock, command, count, day, moment, plain } from "../lib/format.js";
 import { h, html, useLayoutEffect, useMemo, useRef, useState } from "../lib/html.js";
-import { serviceArgument } from "../lib/labels.js";
+import { serviceArgument, serviceLabel } from "../lib/labels.js";
 import { now } from "../lib/live.js";
 import { useQuery } from "../lib/query.js";
 import { useParam } from "../lib/router.js";
@@ -73,7 +73,7 @@ export function Logs({ system, service, instances }) {
     ? empty("search", "No line matches", "A search that contains capital letters is case-sensitive.")
     : log.unanswered
       ? empty("scroll-text", "No output on the nodes that answer", "Each node keeps the output of its own instances.")
-      : empty("scroll-text", "No output", `What ${service} writes to stdout and stderr appears here.`);
+      : empty("scroll-text", "No output", `What ${serviceLabel(system, service)} writes to stdout and stderr appears here.`);
   return html`
     <div class="stack">
       <div class="row wrap">
