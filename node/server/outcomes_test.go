@@ -44,9 +44,11 @@ func failedAnswers(of reflect.Type, seen ...reflect.Type) map[string]reflect.Val
 		}
 	case reflect.Struct:
 		for field := range of.Fields() {
-			inner := failedAnswers(field.Type, append(seen, of)...)
+			var inner map[string]reflect.Value
 			if reportsFailure.MatchString(field.Name) {
 				inner = map[string]reflect.Value{of.Name() + "." + field.Name: saying(field.Type, "the cause")}
+			} else {
+				inner = failedAnswers(field.Type, append(seen, of)...)
 			}
 			for name, value := range inner {
 				all[name] = reflect.New(of).Elem()
