@@ -94,6 +94,7 @@ func TestPersonFromElsewhere(t *testing.T) {
 	if history, err := c.History(t.Context(), "shop", true); err != nil || len(history) != 1 || history[0].By != "ann" {
 		t.Errorf("%+v, %v", history, err)
 	}
+	n.awaitAudit(api.EventQuery{Tail: -1}, "ann: deploy: done") // it is only accepted until the deployment ends
 	var record []string
 	for e, err := range n.Events(t.Context(), api.EventQuery{Tail: -1, Audit: true}) {
 		if err != nil {
