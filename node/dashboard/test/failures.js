@@ -62,7 +62,8 @@ await step(
     }
     await inspect("no-access");
     await page.evaluate(async (bearer) => {
-      for (let i = 0; i < 5; i++) await fetch("/v1/backup/status?system=default", { headers: { Authorization: `Bearer ${bearer}` } });
+      for (let i = 0; i < 5; i++)
+        await fetch("/v1/backup/status?system=default", { headers: { Authorization: `Bearer ${bearer}` } });
     }, token);
     await page.close();
     page = admin;
