@@ -1,6 +1,7 @@
 package pack
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -13,6 +14,8 @@ import (
 	"sync/atomic"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/hostaddr"
+
+	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 )
 
 const maxRedirects = 10
@@ -31,17 +34,32 @@ func (g plainHTTPGuard) RoundTrip(req *http.Request) (*http.Response, error) {
 	return g.RoundTripper.RoundTrip(req)
 }
 
-// plainHTTPWatch notices whether a manifest has come without TLS.
+// plainHTTPWatch notices whether a manifest has come without TLS, and whether a certificate was rejected.
 type plainHTTPWatch struct {
 	http.RoundTripper
-	wasUsed atomic.Bool
+	wasUsed   atomic.Bool
+	untrusted atomic.Pointer[tls.CertificateVerificationError]
 }
 
 func (w *plainHTTPWatch) RoundTrip(req *http.Request) (*http.Response, error) {
 	if req.URL.Scheme != "https" && strings.Contains(req.URL.Path, "/manifests/") {
 		w.wasUsed.Store(true)
 	}
-	return w.RoundTripper.RoundTrip(req)
+	resp, err := w.RoundTripper.RoundTrip(req)
+	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		w.untrusted.Store(untrusted)
+	}
+	return resp, err
+}
+
+// causeOf explains a failure to connect. After a rejected certificate, the library tries a private address with plain HTTP, which a server for TLS
+// answers with a status that says nothing of the cause.
+func (w *plainHTTPWatch) causeOf(err error) error {
+	said, answered := errors.AsType[*transport.Error](err)
+	if untrusted := w.untrusted.Load(); untrusted != nil && answered && said.StatusCode == http.StatusBadRequest {
+		return fmt.Errorf("the registry is not trusted: %w", untrusted)
+	}
+	return err
 }
 
 // RememberInsecure records in the cache that this machine's user has allowed plain HTTP for a registry. If that fails, the user is asked again.

@@ -188,7 +188,7 @@ func (r puller) ask(ctx context.Context, auth authn.Authenticator, allowsPlainHT
 	}
 	via, err := transport.NewWithContext(ctx, repo.Registry, auth, via, []string{repo.Scope(transport.PullScope)})
 	if err != nil {
-		return nil, err
+		return nil, watch.causeOf(err)
 	}
 	if r.connected != nil {
 		r.connected(repo, via)
