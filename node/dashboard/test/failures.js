@@ -25,7 +25,7 @@ async function inspect(name) {
 await step("a restore that has failed is no longer proven", async () => {
   await visit("/backups");
   await see(/ago|just now/, cell("Proven off-site"));
-  await see(/Yes.*backup on remote far/s, cell("Survives its node"));
+  await see(/Yes.*Backup on remote far/s, cell("Survives its node"));
   await inspect("backups-proven");
   assert.match(await cluster("lose-packs"), /failed .* ago .*the restore failed\) +no\n/);
   await see("The restore failed", cell("Proven off-site"));

@@ -3,7 +3,7 @@ import { empty, loaded, PageHeader, section } from "../components/page.js";
 import { problemList } from "../components/problems.js";
 import { notice, status } from "../components/status.js";
 import { muted, serviceName, time } from "../components/text.js";
-import { duration } from "../lib/format.js";
+import { duration, label } from "../lib/format.js";
 import { h, html } from "../lib/html.js";
 import { useQuery } from "../lib/query.js";
 import { Timeline } from "./timeline.js";
@@ -17,14 +17,14 @@ const noted = (verdict, text, note) => html`
 /** @param {Api["BackupStatus"]} state */
 function survives({ survival }) {
   if (!survival) return muted("Unknown");
-  const { copy, as_of } = survival;
+  const { copy = "", as_of } = survival;
   if (!survival.survives) return noted("failed", "no", "No usable copy is elsewhere");
-  return noted("ok", "yes", as_of ? [`As the ${copy}, of `, time(as_of)] : `As the ${copy}`);
+  return noted("ok", "yes", [label(copy), as_of && [", ", time(as_of)]]);
 }
 
 /** @param {Api["BackupStatus"]} state */
 function offsite({ last_offsite, remotes }) {
-  const doubts = remotes.filter(({ doubt }) => doubt).map(({ remote, doubt }) => `${remote}: ${doubt}`);
+  const doubts = (remotes ?? []).filter(({ doubt }) => doubt).map(({ remote, doubt }) => `${remote}: ${doubt}`);
   if (doubts.length === 0) return time(last_offsite, "None");
   return html`
     ${last_offsite ? time(last_offsite) : status("warning", "in doubt")}
@@ -34,7 +34,7 @@ function offsite({ last_offsite, remotes }) {
 
 /** @param {Api["BackupStatus"]} state */
 const verified = ({ bad_snapshot, last_verified }) =>
-  bad_snapshot ? status("failed", `snapshot ${bad_snapshot} is bad`) : time(last_verified, "Never");
+  bad_snapshot ? status("failed", `snapshot ${bad_snapshot} is bad`) : time(last_verified, "Not verified");
 
 /** @param {Api["BackupStatus"]} state */
 const proven = ({ failed_drill: drill, last_proven }) =>
@@ -42,7 +42,7 @@ const proven = ({ failed_drill: drill, last_proven }) =>
 
 /** @param {Api["BackupStatus"]} state */
 const isInTrouble = ({ failed_drill, bad_snapshot, survival, remotes }) =>
-  Boolean(failed_drill ?? bad_snapshot) || !survival?.survives || remotes.some(({ doubt }) => doubt);
+  Boolean(failed_drill ?? bad_snapshot) || !survival?.survives || remotes?.some(({ doubt }) => doubt);
 
 /** @param {Api["BackupStatus"][]} states */
 function stateTable(states) {
@@ -53,8 +53,8 @@ function stateTable(states) {
     states.toSorted((a, b) => Number(isInTrouble(b)) - Number(isInTrouble(a))), // the list is shortened
     [
       ["Service", (state) => serviceName(state, "snapshots"), "wide"],
-      ["Survives its node", survives],
       ["Last snapshot", (state) => time(state.last_snapshot, "Never")],
+      ["Survives its node", survives],
       ["Off-site copy", offsite],
       ["Last verified", verified],
       ["Proven off-site", proven],
