@@ -141,7 +141,7 @@ func describeContainer(in api.Instance, age string) (containerState, string) {
 	switch {
 	case in.NeverStarted:
 		return containerCreated, "Created"
-	case in.StoppedBy != "":
+	case in.StoppedBy != "" && in.Phase != api.PhaseLost: // on a dead node, it may still be running
 		return containerExited, exited + ", stopped by " + in.StoppedBy
 	case in.Phase == api.PhaseDone:
 		return containerExited, exited

@@ -36,7 +36,7 @@ type eventFilter struct {
 }
 
 func (f eventFilter) matches(ev api.Event) bool {
-	return (len(f.services) == 0 || slices.Contains(f.services, ev.Service)) && !ev.At.Before(f.since) && (f.until.IsZero() || !ev.At.After(f.until))
+	return (len(f.services) == 0 || slices.ContainsFunc(f.services, ev.IsAbout)) && !ev.At.Before(f.since) && (f.until.IsZero() || !ev.At.After(f.until))
 }
 
 func eventsCommand(c *console, query *api.EventQuery) *cobra.Command {

@@ -158,7 +158,7 @@ func (p painter) byOutcome(outcome string) func(string) string {
 		return p.green
 	case "running":
 		return p.yellow
-	case "rolled_back", "stuck":
+	case "rolled_back", "stuck", api.OutcomeFailed:
 		return p.red
 	}
 	return p.dim

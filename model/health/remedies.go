@@ -34,6 +34,8 @@ type Remedy struct {
 	Nodes    []string // names of the nodes that are down
 	Message  string
 	Hint     string // a command, as in Problem; empty if no command helps
+	// IsUnplaceable says that no other node can run the services, even after a take-over.
+	IsUnplaceable bool
 }
 
 const takeOverAllCommand = "isonomia restore --take-over"
@@ -68,6 +70,16 @@ func Remedies(parse config.Parser, s *state.State, system string, now time.Time)
 		remedies = append(remedies, remedyForUnplaceable(immovable))
 	}
 	return remedies
+}
+
+// Unplaceable returns the remedy that says that no other node can run a service, if there is one.
+func Unplaceable(remedies []Remedy, service string) (Remedy, bool) {
+	for _, r := range remedies {
+		if r.IsUnplaceable && slices.Contains(r.Services, service) {
+			return r, true
+		}
+	}
+	return Remedy{}, false
 }
 
 // withDownNodesFenced returns s with all down nodes marked as fenced. Take-overs are refused for a few seconds until a node is fenced, and the advice
@@ -241,7 +253,7 @@ func remediesForRefusedTakeOvers(stores []dataOnDownNode) (remedies []Remedy) {
 }
 
 func remedyForUnplaceable(services []waitingService) Remedy {
-	remedy := Remedy{Action: RemedyStartNode}
+	remedy := Remedy{Action: RemedyStartNode, IsUnplaceable: true}
 	for _, w := range services {
 		remedy.addWaitingService(w)
 	}

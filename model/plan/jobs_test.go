@@ -159,7 +159,7 @@ func TestRunThatCannotBePrepared(t *testing.T) {
 	p, _ := plan.Restarting(config.ParseKnown, c.S, in, plan.Restart{Services: []string{"migrate"}})
 	c.Must(p.Commands(diff.Draft{ID: "run", Kind: state.KindRun, Intent: in.Number, At: modeltest.Epoch})...)
 	c.Report(c.Instance("migrate"), state.Failed, "")
-	if g, _ := c.S.Generation("default", 2); !g.Opened || c.Instance("migrate").Run.Ended != state.Failed {
+	if g, _ := c.S.Generation("default", 2); !g.Opened || c.Instance("migrate").Run.Ended != state.Failed || !strings.HasPrefix(g.Failure, "job migrate failed") {
 		t.Errorf("%+v, %+v", g, c.Instance("migrate").Run)
 	}
 }

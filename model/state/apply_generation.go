@@ -175,6 +175,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	for _, part := range p.Parts {
 		setPolicies(t.s, b.System, part.Policies)
 		t.halt(part.Halts, cmp.Or(b.By, "an operator"), b.At)
+		g.Failure = cmp.Or(g.Failure, whyHaltsWait(t.s, g, part.Halts))
 		t.demand(part.Demands, b.At)
 		t.setStopRules(part.StopRules)
 		t.applyLiveNetworkUpdates(part.Rewires)

@@ -13,6 +13,7 @@ func (t *tx) setInstance(r Instance) {
 	if r.Run.Open() && isCutOff && !outlivesItsNode(t.s, r) { // the run's progress is unknown, so it is not repeated
 		r.Run.Ended, r.Run.Reason = Failed, r.Reason
 	}
+	recordFailedRun(t.s, r)
 	if r.Phase != Lost && r.Phase != Planned && r.Phase != Prepared && r.Phase != Starting {
 		r.ServedIn = 0
 	}

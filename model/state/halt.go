@@ -72,3 +72,17 @@ func (t *tx) halt(halts []Halt, by string, at time.Time) {
 		t.s.Specs = t.s.Specs.Set(r.Key, r.InstanceSpec)
 	}
 }
+
+// whyHaltsWait says why a stop or a start cannot take effect now, or returns "": all instances of one of its services are on nodes that are down.
+func whyHaltsWait(s *State, g Generation, halts []Halt) string {
+	if s.Version < seventhRelease || g.Kind != KindStop && g.Kind != KindStart {
+		return ""
+	}
+	isReachable := func(r Instance) bool { return !r.Obsolete && r.Phase != Lost }
+	for _, h := range halts {
+		if r := s.Instances.At(h.Instance); r.Phase == Lost && !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), isReachable) {
+			return "node " + s.NodeName(r.Node) + " was down, so the " + g.Kind + " of " + r.Service + " was put off until the node is back"
+		}
+	}
+	return ""
+}

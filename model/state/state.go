@@ -312,6 +312,8 @@ type Generation struct {
 	Reloaded []Reload `cbor:"60,keyasint,omitempty" json:",omitempty"`
 	// StopTimeout replaces the grace time of the programs that the generation stops, unless it is 0. Since Version 25.
 	StopTimeout time.Duration `cbor:"80,keyasint,omitempty" json:",omitempty"`
+	// Failure says why a run, a stop or a start has not done what was asked, although the system could settle. Since Version 25.
+	Failure string `cbor:"81,keyasint,omitempty" json:",omitempty"`
 }
 
 // InstanceSpec is the decided part of an instance. What is in its key never changes, except by a Reload.

@@ -317,7 +317,7 @@ type HistoryEntry struct {
 	At         time.Time `json:"at"`
 	By         string    `json:"by"`
 	Why        string    `json:"why"`
-	Outcome    string    `json:"outcome"` // running|settled|rolled_back|superseded|aborted|stuck
+	Outcome    string    `json:"outcome"` // running|settled|rolled_back|superseded|aborted|stuck|failed
 	// Continued marks a superseded generation whose deployment has succeeded, and goes on in a later one, as after a failover.
 	Continued bool `json:"continued,omitempty"`
 	// Both come only with changes=1. The oldest generation that is kept may have no Diff.

@@ -33,6 +33,7 @@ const (
 	OutcomeSuperseded = "superseded"
 	OutcomeAborted    = "aborted"
 	OutcomeStuck      = "stuck"
+	OutcomeFailed     = "failed" // only in the history
 )
 
 // Kinds of a PlanRequest.

@@ -83,9 +83,14 @@ type EventQuery struct {
 
 // Matches reports whether an event is one that the query selects.
 func (q EventQuery) Matches(e Event) bool {
-	hasService := q.Service == "" || q.Service == e.Service || slices.Contains(e.Services, q.Service)
+	hasService := q.Service == "" || e.IsAbout(q.Service)
 	hasOutcome := q.Outcomes == "" || slices.Contains(strings.Split(q.Outcomes, ","), string(e.WithOutcome().Outcome))
 	return (q.System == "" || q.System == e.System) && hasService && hasOutcome && e.hasWords(q.Search)
+}
+
+// IsAbout reports whether an event concerns a service, alone or among others.
+func (e Event) IsAbout(service string) bool {
+	return e.Service == service || slices.Contains(e.Services, service)
 }
 
 // UnansweredHeader is the header that names the nodes that could not be asked, with commas between them.

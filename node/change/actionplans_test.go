@@ -109,3 +109,25 @@ func TestLateTakeOverRestoresNothing(t *testing.T) {
 		}
 	}
 }
+
+// A service that is pinned to its dead node can be taken over only after a deployment has lifted the pin.
+func TestTakeOverNeedsANodeForTheService(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 3)
+	c.Upgrade()
+	db := modeltest.Service("db", "state {}")
+	c.Run(db + modeltest.Pin(`db = ["n3"]`))
+	snap := c.AddSnapshot("db", state.Snapshot{ID: "old", At: modeltest.Epoch})
+	snap.Holders = []string{"id-n1", "id-n3"}
+	c.S.Snapshots = c.S.Snapshots.Set(snap.Key(), snap)
+	c.Down("n3")
+	c.Fenced("n3")
+	req := api.RestoreRequest{System: "default", Service: "db", TakeOver: true}
+	if _, err := decideRestore(c.S, req); err == nil || !strings.Contains(err.Error(), "would not bring db back") {
+		t.Errorf("with the pin: %v", err)
+	}
+	c.Deploy(db + modeltest.Pin(`db = ["n1"]`))
+	if _, err := decideRestore(c.S, req); err != nil {
+		t.Errorf("with another pin: %v", err)
+	}
+}

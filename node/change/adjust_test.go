@@ -8,10 +8,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 // workerSystem is a cluster of three nodes that runs a service called worker.
@@ -96,20 +99,20 @@ func TestRollbackKeepsAServiceStoppedOrRunning(t *testing.T) {
 			for steps, runs := range map[string]bool{"scale deploy stop": false, "deploy stop": false, "scale stop deploy start": true} {
 				c := newWorkerSystem(t, language)
 				c.deploy(1, "")
-				var plan diff.Plan
+				var last diff.Plan
 				for step := range strings.FieldsSeq(steps + " rollback") {
 					var err error
 					if step == "deploy" {
 						c.deploy(version, "instances = 2")
-					} else if plan, err = c.do(step, 3); err != nil {
+					} else if last, err = c.do(step, 3); err != nil {
 						t.Fatalf("%s, %s: %s: %v", language, steps, step, err)
 					}
 				}
 				if got := c.running(); runs && got != "[3]" && got != "[1 1 1]" || !runs && got != "[]" {
 					t.Errorf("%s, version %d: after %s and a rollback, %s run", language, version, steps, got)
 				}
-				if !strings.HasPrefix(plan.Notes[0], "this goes back to generation ") || !strings.Contains(plan.Notes[0], "which ann deployed") {
-					t.Errorf("the plan does not name its target: %q", plan.Notes)
+				if !strings.HasPrefix(last.Notes[0], "this goes back to generation ") || !strings.Contains(last.Notes[0], "which ann deployed") {
+					t.Errorf("the plan does not name its target: %q", last.Notes)
 				}
 			}
 		}
@@ -137,6 +140,24 @@ func TestRefusedRunNamesWhatTheJobDoes(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s, %+v: %q, not %q", c.phase, c.run, got, c.want)
+		}
+	}
+}
+
+func TestHistoryShowsAStopOnADeadNodeAsFailed(t *testing.T) {
+	t.Parallel()
+	for counts, fails := range map[string]bool{"": true, "instances = 3": false} {
+		c := newWorkerSystem(t, state.LanguageHCL)
+		c.deploy(1, counts)
+		c.Down(c.S.NodeName(c.Instance("worker").Node))
+		p, diags := plan.Halting(config.ParseKnown, c.S, c.Intent(1), []string{"worker"}, true)
+		if diags.HasErrors() {
+			t.Fatal(diags)
+		}
+		c.Must(p.Commands(diff.Draft{ID: "stop", Kind: state.KindStop, Intent: 1, At: modeltest.Epoch})...)
+		g, _ := c.S.Generation("default", 2)
+		if got := view.HistoryEntry(c.S, g); (got.Outcome == api.OutcomeFailed) != fails {
+			t.Errorf("with %q: %+v", counts, got)
 		}
 	}
 }

@@ -150,6 +150,9 @@ func decideRestore(s *state.State, req api.RestoreRequest) (reconcile.RestorePla
 	if err != nil || p.Method != reconcile.RestoreByTakeOver {
 		return p, err
 	}
+	if remedy, stays := health.Unplaceable(health.Remedies(parsed.Model, s, req.System, time.Now()), p.Instance.Service); stays {
+		return p, &api.Error{Code: api.CodeConflict, Message: "nothing was changed: a take-over would not bring " + p.Instance.Service + " back", Hint: remedy.Message}
+	}
 	return p, checkAdaptation(p.After(s), req.System, func(component string) bool { return component == p.Instance.CustodyKey() })
 }
 

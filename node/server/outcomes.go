@@ -236,6 +236,8 @@ func deploymentResultIn(s *state.State, reply api.DeployReply) (_ access.Result,
 		return access.Result{}, false
 	case g.Kind == state.KindRun:
 		return jobResultIn(s, g)
+	case g.Failure != "":
+		return doneUnless(g.Failure), true
 	case wasRefused:
 		return failed("the restart was refused", rollback.Why), true
 	case g.Outcome == state.Superseded, g.Outcome == "" && in.Outcome == state.Superseded:

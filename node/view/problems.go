@@ -36,6 +36,11 @@ func AddRemedies(status *api.Status, s *state.State, remedies []health.Remedy) {
 		status.Remedies = append(status.Remedies, api.OutageRemedy{Action: api.RemedyAction(r.Action), Services: r.Services, Nodes: r.Nodes,
 			Message: Prepare(s, status.System, r.Message), Hint: Prepare(s, status.System, r.Hint)})
 	}
+	for i, in := range status.Instances {
+		if _, stays := health.Unplaceable(remedies, in.Service); stays && in.Phase == api.PhaseLost { // its reason must not advise a take-over
+			status.Instances[i].Reason = Prepare(s, status.System, s.Instances.At(in.Row).Reason+"; no other node can run the service")
+		}
+	}
 }
 
 // AddOutage corrects a status's conditions with an outage. The instances alone cannot distinguish a blocked repair from a deployment, and omit
