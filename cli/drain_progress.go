@@ -51,6 +51,9 @@ func (d *drainProgress) look(ctx context.Context, client *api.Client) (left []st
 		if err != nil {
 			return nil, err
 		}
+		if err := d.failedMove(status); err != nil {
+			return nil, err
+		}
 		services, staying := instancesOn(status, d.node)
 		if len(services) == 0 {
 			services = d.arriving(d.systems[i], status)
@@ -66,6 +69,17 @@ func (d *drainProgress) look(ctx context.Context, client *api.Client) (left []st
 		i++
 	}
 	return left, nil
+}
+
+// failedMove returns an error if a service has failed on its new node even when it was tried again, which happens only if no other node is left.
+func (d *drainProgress) failedMove(status api.Status) error {
+	for _, i := range status.Instances {
+		if i.Node != d.node && i.Phase == api.PhaseFailed && i.Retried && !i.Obsolete && d.moves[[2]string{status.System, i.Service}] {
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s of system %s cannot move to %s: %s", cmp.Or(i.Label, i.Service), status.System, i.Node, i.Reason),
+				Hint: fmt.Sprintf("The move is retried until you mend that. To keep the service on %[1]s: isonomia drain --undo %[1]s", d.node)}
+		}
+	}
+	return nil
 }
 
 // arrivalPatience is how long a drain waits for a service that has left the node, and whose new node does not begin to restore or start it.

@@ -59,6 +59,7 @@ func (c *composer) place() {
 func (c *composer) placeServices() {
 	c.keepPrimariesAfterFailover()
 	c.relocateAbandonedFailovers()
+	c.redirectFailedMoves()
 	c.returnToRecoveredNodes()
 	c.findInstancesNotToReplace()
 	l := &layout{composer: c, unitOf: map[string]int{}, domains: map[string]int{}, shared: map[*string][]int{}}

@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -179,4 +180,37 @@ func TestDrainFillsNoNodeBeyondItsFreeMemory(t *testing.T) {
 	c.Drain("n1", true)
 	c.runUntilQuiet(func() {})
 	c.expect(map[string]int{"n2": 3, "n3": 9})
+}
+
+func TestFailedMoveTriesOtherNodesAndCanBeUndone(t *testing.T) {
+	t.Parallel()
+	for _, refusing := range []int{1, 2} {
+		c := newCrowd(t, 0, "")
+		db := modeltest.Service("db", "state {}")
+		c.Upgrade()
+		c.Run(db + modeltest.Pin(`db = ["n1"]`))
+		c.Run(db)
+		target := func() state.Instance {
+			r, _ := query.WantedInstance(c.S, "default", "db")
+			return c.S.Instances.At(r.Key)
+		}
+		c.Drain("n1", true)
+		c.decide()
+		tried := map[string]bool{}
+		for range refusing {
+			r := target()
+			tried[c.S.NodeName(r.Node)] = true
+			c.Must(state.Reports{Node: r.Node, Epoch: c.S.Nodes.At(r.Node).Epoch, Items: []state.Report{{Instance: r.Key, Phase: state.Failed, Claim: r.Claim, Reason: "no space"}}})
+			c.decide()
+		}
+		if begun, _ := c.decide(); len(tried) != refusing || begun != 0 {
+			t.Fatalf("%d nodes refuse: %v were tried, and %d more moves begin", refusing, tried, begun)
+		}
+		c.Drain("n1", refusing == 1)
+		c.runUntilQuiet(func() {})
+		node := c.S.NodeName(target().Node)
+		if target().Phase != state.Active || tried[node] || (node == "n1") != (refusing == 2) {
+			t.Errorf("%v refuse, and db is %s on %s", tried, target().Phase, node)
+		}
+	}
 }
