@@ -39,7 +39,7 @@ func (c *composer) redirectFailedMoves() {
 			other := all.Instances.At(key)
 			return other.Node == r.Node && slices.ContainsFunc(together, func(m *config.Service) bool { return m.Name == other.Service })
 		}
-		if r.Replicates || r.Carrier != "" || home == r.Node || !canLeave(all, home) || !slices.ContainsFunc(failed, isBeside) {
+		if r.Replicates || r.Carrier != "" || state.Abandoned(all, r) || home == r.Node || !canLeave(all, home) || !slices.ContainsFunc(failed, isBeside) {
 			continue
 		}
 		tried := nodesTriedSinceSettled(all, c.in.System, s.Name)

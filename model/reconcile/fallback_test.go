@@ -123,7 +123,7 @@ func TestFallBackOrder(t *testing.T) {
 			}
 			o.Up("n1")
 			o.lead(3)
-			o.wantHistory("n1 is back, and its state goes on with all the data")
+			o.wantHistory("n1 is online again, and the service continues with all its data")
 			o.Settle()
 			if c := o.S.Custody.At(dbCustody); o.Where() != "db@n1" || c.Timeline != "" || len(o.SnapshotsOf("db")) != 3 {
 				t.Errorf("%s with %+v and %v", o.Where(), c, o.SnapshotsOf("db"))

@@ -126,7 +126,7 @@ func TestWhyNoTakeOver(t *testing.T) {
 		{scheduled, func(*modeltest.Cluster) {}, now, "a failover needs a node that is marked down, and the service's node is up"},
 		{scheduled, func(c *modeltest.Cluster) { c.Down("n1") }, now, "whether the node comes back"},
 		{scheduled, func(c *modeltest.Cluster) { c.Fenced("n1") }, now, ""},
-		{scheduled + `take_over = "never"`, func(c *modeltest.Cluster) { c.Fenced("n1") }, now, `take_over = "never"`},
+		{scheduled + `take_over = "never"`, func(c *modeltest.Cluster) { c.Fenced("n1") }, now, `take_over is "never"`},
 		{"copies = 2", func(c *modeltest.Cluster) { c.Fenced("n1") }, now, "no snapshot schedule"},
 		{"copies = 2", func(c *modeltest.Cluster) { c.Fenced("n1") }, now, "restore db --take-over"},
 		{"copies = 2", func(c *modeltest.Cluster) { c.Fenced("n1"); c.Down("n2") }, now, "start n1 again"},

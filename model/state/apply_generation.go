@@ -273,6 +273,14 @@ func endGeneration(s *State, system string, number uint64, outcome Outcome) {
 	}
 }
 
+// recordFailure keeps the first failure of a generation in the history, which outlasts the instance that has failed.
+func recordFailure(s *State, system string, number uint64, why string) {
+	if g, kept := s.Generation(system, number); kept && g.Failure == "" && s.Version >= seventhRelease {
+		g.Failure = why
+		s.Gens = s.Gens.Set(SystemKey(system, number), g)
+	}
+}
+
 // restoreSuccessOfReplacedIntents corrects the intents that succeeded, and that State before seventhRelease marked as superseded because they were
 // replaced during a restart or an adaptation.
 func restoreSuccessOfReplacedIntents(s *State) {
@@ -327,6 +335,9 @@ func (t *tx) retire(key string, last uint64) {
 	r, ok := t.s.Instances.Get(key)
 	if !ok {
 		return
+	}
+	if g, _ := t.s.Generation(r.System, r.First); r.Phase == Failed && !r.Job && g.Kind == KindAdapt && g.Outcome == "" {
+		recordFailure(t.s, r.System, g.Number, r.Service+" failed on "+t.s.NodeName(r.Node)+": "+r.Reason)
 	}
 	r.Obsolete, r.Last = true, last
 	t.setInstance(r)

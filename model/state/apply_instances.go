@@ -13,7 +13,9 @@ func (t *tx) setInstance(r Instance) {
 	if r.Run.Open() && isCutOff && !outlivesItsNode(t.s, r) { // the run's progress is unknown, so it is not repeated
 		r.Run.Ended, r.Run.Reason = Failed, r.Reason
 	}
-	recordFailedRun(t.s, r)
+	if r.Run.Ended == Failed {
+		recordFailure(t.s, r.System, r.Run.Generation, strings.TrimSuffix("job "+r.Service+" failed: "+r.Run.Reason, ": "))
+	}
 	if r.Phase != Lost && r.Phase != Planned && r.Phase != Prepared && r.Phase != Starting {
 		r.ServedIn = 0
 	}

@@ -3,7 +3,6 @@ package state
 import (
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // A job is an instance whose program runs once, to completion. It goes from Starting to Done and never starts again. If
@@ -151,15 +150,4 @@ func (r Run) after(of Instance, item Report) Run {
 		r.Ended = Done
 	}
 	return r
-}
-
-// recordFailedRun keeps the failure of a manual run in the history, which outlasts the job's instance.
-func recordFailedRun(s *State, r Instance) {
-	if r.Run.Ended != Failed || s.Version < seventhRelease {
-		return
-	}
-	if g, kept := s.Generation(r.System, r.Run.Generation); kept && g.Failure == "" {
-		g.Failure = strings.TrimSuffix("job "+r.Service+" failed: "+r.Run.Reason, ": ")
-		s.Gens = s.Gens.Set(SystemKey(g.System, g.Number), g)
-	}
 }

@@ -312,7 +312,7 @@ type Generation struct {
 	Reloaded []Reload `cbor:"60,keyasint,omitempty" json:",omitempty"`
 	// StopTimeout replaces the grace time of the programs that the generation stops, unless it is 0. Since Version 25.
 	StopTimeout time.Duration `cbor:"80,keyasint,omitempty" json:",omitempty"`
-	// Failure says why a run, a stop or a start has not done what was asked, although the system could settle. Since Version 25.
+	// Failure says why a run, a stop, a start or an adaptation has not done what was asked, although the system could settle. Since Version 25.
 	Failure string `cbor:"81,keyasint,omitempty" json:",omitempty"`
 }
 

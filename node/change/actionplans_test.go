@@ -120,7 +120,6 @@ func TestTakeOverNeedsANodeForTheService(t *testing.T) {
 	snap := c.AddSnapshot("db", state.Snapshot{ID: "old", At: modeltest.Epoch})
 	snap.Holders = []string{"id-n1", "id-n3"}
 	c.S.Snapshots = c.S.Snapshots.Set(snap.Key(), snap)
-	c.Down("n3")
 	c.Fenced("n3")
 	req := api.RestoreRequest{System: "default", Service: "db", TakeOver: true}
 	if _, err := decideRestore(c.S, req); err == nil || !strings.Contains(err.Error(), "would not bring db back") {

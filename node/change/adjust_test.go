@@ -146,7 +146,7 @@ func TestRefusedRunNamesWhatTheJobDoes(t *testing.T) {
 
 func TestHistoryShowsAStopOnADeadNodeAsFailed(t *testing.T) {
 	t.Parallel()
-	for counts, fails := range map[string]bool{"": true, "instances = 3": false} {
+	for counts, fails := range map[string]bool{"state {}": true, "instances = 3": false} {
 		c := newWorkerSystem(t, state.LanguageHCL)
 		c.deploy(1, counts)
 		c.Down(c.S.NodeName(c.Instance("worker").Node))

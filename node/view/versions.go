@@ -33,7 +33,7 @@ func currentDeployment(s *state.State, system string) *api.Deployed {
 	if !kept {
 		return nil
 	}
-	return &api.Deployed{Kind: ShownKind(in.Kind, in), At: in.At, By: in.By, Why: in.Why}
+	return &api.Deployed{Kind: ShownKind(in.Kind, in), At: in.At, By: in.By, Why: Prepare(s, system, in.Why)}
 }
 
 // versionLabel returns an instance's version for display. An image has the digest that isonomia images shows, because a tag such as latest does not

@@ -238,6 +238,9 @@ func (p *Plan) fillChangesWithReasons(s *state.State, now, wanted instanceSpecsB
 			if had[r.Service] {
 				c.Reasons = []string{"one more instance"}
 			}
+			if had[r.Service] && r.Halted != "" {
+				c.Action, c.Reasons = ActChange, []string{"one more instance, which stays stopped until you start the service"}
+			}
 		case old.Node == r.Node:
 			c.Action, c.Reasons = ActRestart, p.describeInstanceDifferences(s, *old, r, now, wanted)
 		default:
