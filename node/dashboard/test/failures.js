@@ -62,8 +62,9 @@ await step(
     }
     await inspect("no-access");
     await page.evaluate(async (bearer) => {
-      for (let i = 0; i < 5; i++)
+      for (let i = 0; i < 5; i++) {
         await fetch("/v1/backup/status?system=default", { headers: { Authorization: `Bearer ${bearer}` } });
+      }
     }, token);
     await page.close();
     page = admin;
