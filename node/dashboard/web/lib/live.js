@@ -63,8 +63,8 @@ export const connect = () =>
   whileVisible(async (signal) => {
     while (!signal.aborted) {
       await withStreamSlot((mayStayOpen) => listen(signal, mayStayOpen)).catch((error) => {
-        if (Failure.from(error).code === "denied")
-          signOut(error.message); // each try would be audited
+        // Each try of a refused stream would be audited.
+        if (Failure.from(error).code === "denied") signOut(error.message);
         else if (!signal.aborted) enter("offline");
       });
       await sleep(RETRY_MS);

@@ -69,11 +69,12 @@ export function Logs({ system, service, instances }) {
   const toggle = () => setUntil(until ? "" : new Date(now.value + 1000).toISOString());
   /** @param {Typing} event */
   const choose = (event) => setNode(event.currentTarget.value);
+  const noOutput = log.unanswered
+    ? empty("scroll-text", "No output on the nodes that answer", "Each node keeps the output of its own instances.")
+    : empty("scroll-text", "No output", `What ${serviceLabel(system, service)} writes to stdout and stderr appears here.`);
   const nothing = search
     ? empty("search", "No line matches", "A search that contains capital letters is case-sensitive.")
-    : log.unanswered
-      ? empty("scroll-text", "No output on the nodes that answer", "Each node keeps the output of its own instances.")
-      : empty("scroll-text", "No output", `What ${serviceLabel(system, service)} writes to stdout and stderr appears here.`);
+    : noOutput;
   return html`
     <div class="stack">
       <div class="row wrap">
