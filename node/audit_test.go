@@ -65,6 +65,9 @@ func TestFailedRestoreIsNoGoodNews(t *testing.T) {
 	if n.must(overview, err); !slices.ContainsFunc(overview.Problems, func(p api.Problem) bool { return p.Code == "drill_failed" && p.Backup }) {
 		t.Errorf("%+v", overview.Problems)
 	}
+	if cost := overview.Systems[0].FailureCost; !strings.Contains(cost.Message, "only copy") {
+		t.Errorf("the cost of a failure counts on the backup: %s", cost.Message)
+	}
 	testkit.Check(t, os.RemoveAll(remote))
 	n.ask("POST /v1/backup/run", `{}`)
 	n.awaitAudit(api.EventQuery{Tail: -1}, "backup run: done", "drill db: done", "drill db: failed: remote far: ", "backup run: failed: remote far: ")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -270,7 +271,8 @@ func (d *failureScenario) predictDataRecovery(s *config.Service, f *Fate) {
 	server := d.failoverUnitOf(s)
 	policy := d.dataPolicyOf(server)
 	best, found := d.stateAfterFailure.Copies(d.in.custodyKeyOf(s)).Best(func(x state.Copy) bool {
-		return x.InReach && x.Replica.HasAll() || x.Loads() || x.Unlisted
+		isInDoubt := x.Remote != "" && drills.DoubtAbout(d.in.State, x.Remote, x.Component) != ""
+		return !isInDoubt && (x.InReach && x.Replica.HasAll() || x.Loads() || x.Unlisted)
 	})
 	f.Downtime = UntilOperator
 	if best.IsReplica() {

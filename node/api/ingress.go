@@ -77,7 +77,7 @@ type IngressNode struct {
 type IngressChange struct {
 	Action  string   `json:"action"` // add|change|remove
 	Host    string   `json:"host"`
-	Reasons []string `json:"reasons"`
+	Reasons []string `json:"reasons" text:"message"`
 }
 
 // MaintenanceRequest is the body of POST /v1/ingress/maintenance.

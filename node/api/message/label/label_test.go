@@ -14,6 +14,7 @@ func TestIn(t *testing.T) {
 		"the volume volume-db is full; so is volume-db.":              "the volume db is full; so is volume db.",
 		"(placed as one: volume-db, db)":                              "(placed as one: volume db, db)",
 		"port p80: 8081 instead of 8080":                              "port 80: 8081 instead of 8080",
+		"/ goes to web:p80":                                           "/ goes to web:80",
 		"port 8080 (p80) is taken by wiki.p443":                       "port 8080 (for port 80) is taken by wiki:443",
 		"isonomia restore volume-db; volume-db then restarts":         "isonomia restore db; volume db then restarts",
 		"isonomia snapshot --system my-app volume-cache dir-my-files": "isonomia snapshot --system my-app volume:cache './my files'",

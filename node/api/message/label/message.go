@@ -111,7 +111,7 @@ func (s Set) appendWord(message, previous, word string) string {
 		return message + s.Of(service) + ":" + strconv.Itoa(s.ContainerPort(port))
 	}
 	switch number := s.ContainerPort(word); {
-	case number != 0 && previous == "port":
+	case number != 0 && (previous == "port" || strings.HasSuffix(message, ":")):
 		return message + strconv.Itoa(number)
 	case number != 0 && strings.HasSuffix(message, "("):
 		return message + "for port " + strconv.Itoa(number)
