@@ -220,6 +220,7 @@ func (a *address) relayHeld() {
 	for _, c := range a.held {
 		a.turn++
 		to := a.leading[a.turn%uint(len(a.leading))].Target
+		a.t.past.relay(to.ID, 1) // from now on, or the target could be stopped as idle before the connection reaches it
 		a.t.work.Go(func() { a.relay(c, to) })
 	}
 	a.held = nil

@@ -25,7 +25,7 @@ type past struct {
 
 type traces struct {
 	numbers  []uint16        // of the addresses that led to it
-	unix     int             // open Unix socket connections, which sock_diag is not asked about
+	unlisted int             // connections that sock_diag does not show: those being dialled, and those of Unix sockets
 	halfOpen map[uint64]bool // cookies of connections that were half-open when an address changed its target
 }
 
@@ -49,12 +49,12 @@ func (p *past) note(s Spec, alive func(id string) bool) {
 	}
 }
 
-// relay adds more to a start's count of Unix socket connections.
+// relay adds more to a start's count of unlisted connections.
 func (p *past) relay(id string, more int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if t := p.starts[id]; t != nil {
-		t.unix = max(0, t.unix+more)
+		t.unlisted = max(0, t.unlisted+more)
 	}
 }
 
@@ -78,22 +78,22 @@ func (p *past) of(id string) (t traces) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if known := p.starts[id]; known != nil {
-		t = traces{slices.Clone(known.numbers), known.unix, maps.Clone(known.halfOpen)}
+		t = traces{slices.Clone(known.numbers), known.unlisted, maps.Clone(known.halfOpen)}
 	}
 	return t
 }
 
 // Connections counts the connections to a start with these instance ports: accepted, queued and half-open ones.
 func (t *Table) Connections(id string, ports []int) (n int, err error) {
-	if c := t.containerByID(id); c != nil {
-		return c.countInboundConnections(0), nil
-	}
 	past := t.past.of(id)
+	if c := t.containerByID(id); c != nil {
+		return past.unlisted + c.countInboundConnections(0), nil
+	}
 	numbers := past.numbers // where the kernel leads, an accepted connection has the address's number
 	for _, p := range ports {
 		numbers = append(numbers, uint16(p))
 	}
-	n = past.unix
+	n = past.unlisted
 	var some []socket
 	all, err := t.sockets.at(numbers...)
 	for _, s := range all {

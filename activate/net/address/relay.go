@@ -13,12 +13,13 @@ import (
 func (a *address) relay(c held, to Target) {
 	ctx, cancel := context.WithDeadline(a.t.ctx, c.until)
 	defer cancel()
-	if a.door.path != "" {
-		a.t.past.relay(to.ID, 1)
-		defer a.t.past.relay(to.ID, -1)
-	}
 	in := a.t.containerByID(to.ID)
 	near, err := a.dial(ctx, c, in, to.Port)
+	if a.door.path != "" {
+		defer a.t.past.relay(to.ID, -1)
+	} else {
+		a.t.past.relay(to.ID, -1) // the kernel lists it now
+	}
 	a.mu.Lock()
 	if err != nil {
 		defer a.mu.Unlock()
