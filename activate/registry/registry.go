@@ -99,7 +99,10 @@ func (l *Registry) Activate(in activate.Instance) error {
 // prepareGarbageMark gives the active mark its name as a garbage mark too, which counts for nothing while the component is active. So Deactivate
 // needs no space. A rename would not do, because XFS refuses it on a full disk if the directory must grow.
 func (l *Registry) prepareGarbageMark(in activate.Instance) error {
-	if err := errors.Join(os.MkdirAll(filepath.Dir(l.garbage(in)), 0o700), l.remove(l.garbage(in))); err != nil {
+	if err := os.MkdirAll(filepath.Dir(l.garbage(in)), 0o700); err != nil {
+		return err
+	}
+	if err := l.remove(l.garbage(in)); err != nil {
 		return err
 	}
 	_ = os.Link(l.active(in), l.garbage(in)) // Deactivate has other ways

@@ -17,7 +17,7 @@ func TestWhoIssues(t *testing.T) {
 		{"", reserved + " localhost a.localhost", "local CA"},
 		{LetsEncryptStaging, reserved, "local CA"},
 		{"", "myexample.org example.org.uk test.de", "you accept its terms"},
-		{"", "*.myexample.org", "a wildcard certificate needs a dns_hook"},
+		{"", "*.myexample.org", "a wildcard certificate needs the setting dns_hook"},
 		{LocalDirectory, "myexample.org *.myexample.org", "local CA"},
 		{"https://ca.test", "shop.example.org nas", ""},
 		{"https://ca.test", "a.localhost", "local CA"},

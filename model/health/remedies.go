@@ -257,7 +257,7 @@ func remedyForUnplaceable(services []waitingService) Remedy {
 	for _, w := range services {
 		remedy.addWaitingService(w)
 	}
-	remedy.Message = fmt.Sprintf("No other node can run %s. Start %s again, add a node that meets the service's requirements, or deploy with a different placement.",
+	remedy.Message = fmt.Sprintf("No other node can run %s. Start %s again, add a node that meets the service's requirements, or deploy without the setting that keeps the service there.",
 		joinTruncated(remedy.Services), joinTruncated(remedy.Nodes))
 	return remedy
 }

@@ -823,6 +823,9 @@ func (c *composer) short(s *config.Service, missing, fitting int, obstacles stri
 	hint := "Members that are up: " + strings.Join(c.in.upNames(), ", ") + "."
 	if pins, _ := c.declaredPinnedNodes(s); len(pins) > 0 {
 		hint = fmt.Sprintf("The service is pinned to %s. %s", strings.Join(pins, ", "), hint)
+		if c.in.State.Nodes.At(c.in.custodian(s)).Down {
+			hint += " To move it, deploy it without the pin, run isonomia restore --take-over, and then pin it again."
+		}
 	}
 	d := config.Problem(s.Range, why, c.permissionHint(s, missing)+hint)
 	if obstacles != "" {

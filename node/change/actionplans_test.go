@@ -125,8 +125,11 @@ func TestTakeOverNeedsANodeForTheService(t *testing.T) {
 	if _, err := decideRestore(c.S, req); err == nil || !strings.Contains(err.Error(), "would not bring db back") {
 		t.Errorf("with the pin: %v", err)
 	}
-	c.Deploy(db + modeltest.Pin(`db = ["n1"]`))
+	if _, diags := c.Compose(db + modeltest.Pin(`db = ["n1"]`)); !diags.HasErrors() || !strings.Contains(diags[0].Hint, "without the pin") {
+		t.Errorf("with another pin: %v", diags)
+	}
+	c.Deploy(db)
 	if _, err := decideRestore(c.S, req); err != nil {
-		t.Errorf("with another pin: %v", err)
+		t.Errorf("without the pin: %v", err)
 	}
 }
