@@ -27,7 +27,7 @@ func newGCCommand(c *console) *cobra.Command {
 	g := &collection{console: c}
 	cmd := &cobra.Command{
 		Use:   "gc",
-		Short: "Delete unused data, images and packages, and old snapshots",
+		Short: "Delete unused data, logs, images and packages, and old snapshots",
 		Long: "Delete data that no service uses any more, on every node that is up. This means old copies on nodes that a service has moved\n" +
 			"away from, and the data of services that are no longer deployed. A last snapshot of each undeployed service is kept. The\n" +
 			"command first shows what it would delete, and deletes nothing beyond that list.\n\n" +
@@ -37,7 +37,8 @@ func newGCCommand(c *console) *cobra.Command {
 			"If an old copy contains data that is in no snapshot, that data is first saved as a stray snapshot. A stray snapshot is kept\n" +
 			"for manual recovery, and is never treated as the newest snapshot. --strays deletes stray snapshots. While the node with a\n" +
 			"service's newest data is down, the service's old copies and replicas are kept.\n\n" +
-			"The files that a moved container wrote outside its volumes are deleted without a snapshot.\n\n" +
+			"The files that a moved container wrote outside its volumes are deleted without a snapshot. So is the log that a service\n" +
+			"has left on a node where it no longer runs.\n\n" +
 			"Without --service, the command also deletes the unused images, packages and build outputs of all projects, and their disk\n" +
 			"space is freed immediately. Anything that a rollback or a running deployment needs is kept. The disk space of deleted\n" +
 			"snapshots is freed within a few hours.",
@@ -77,7 +78,7 @@ func (g *collection) run(ctx context.Context) error {
 		return err
 	}
 	hasUnused := func(n api.CollectedPackages) bool { return len(n.Unused) > 0 }
-	if len(found.States)+len(found.Snapshots) == 0 && !slices.ContainsFunc(found.Packages, hasUnused) {
+	if len(found.States)+len(found.Snapshots)+len(found.Logs) == 0 && !slices.ContainsFunc(found.Packages, hasUnused) {
 		if len(found.Unreached) > 0 {
 			return g.done(found, "On the nodes that could be reached, there is nothing to delete.")
 		}
@@ -88,7 +89,7 @@ func (g *collection) run(ctx context.Context) error {
 		if err := g.confirm(ctx, "Delete?"); err != nil {
 			return err
 		}
-		g.req.Planned = &api.GC{States: found.States, Snapshots: found.Snapshots, Unreached: []string{}, Packages: []api.CollectedPackages{}}
+		g.req.Planned = &api.GC{States: found.States, Snapshots: found.Snapshots, Logs: found.Logs, Unreached: []string{}, Packages: []api.CollectedPackages{}}
 	}
 	deleted, err := runRequestOnNode[api.GC](ctx, client, api.StepGC, g.req)
 	if err != nil {
@@ -183,6 +184,13 @@ func renderGC(w io.Writer, gc api.GC, now time.Time) {
 	}
 	for _, s := range services {
 		fmt.Fprintln(w, oneLine(fmt.Sprintf("snapshots of %s: %s", s, strings.Join(dropped[s], ", "))))
+	}
+	for _, l := range gc.Logs {
+		line := fmt.Sprintf("old log of %s on %s: %s", l.Service, l.Node, byteSize(l.Size))
+		if l.Deleted {
+			line += "; deleted"
+		}
+		fmt.Fprintln(w, oneLine(line))
 	}
 	renderPackages(w, gc.Packages)
 	for _, u := range gc.Unreached {

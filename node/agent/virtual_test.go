@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -202,6 +203,32 @@ func TestMoveWithoutWarmCopyChecksForRoom(t *testing.T) {
 }
 
 // The reason to keep a copy can arise between gc's two checks.
+func TestGCDeletesOnlyAbandonedLogs(t *testing.T) {
+	story{"gc-logs", 2, ownState, func(s *site) {
+		s.pin("n2")
+		for node, want := range map[string]string{"n1": "notes.txt", "n2": "db.log db.log.1 db@other.log notes.txt"} {
+			succeeds(s.t, s.machine(node).request(func(ctx context.Context, a *Agent) error {
+				dir := LogDir(a.cfg.Dir, "default")
+				succeeds(s.t, os.MkdirAll(dir, 0o755))
+				for name := range strings.FieldsSeq("db.log db.log.1 db@other.log db+1.log gone.log gone.log.7 notes.txt") {
+					succeeds(s.t, os.WriteFile(filepath.Join(dir, name), []byte("said\n"), 0o644))
+				}
+				for _, req := range []api.GCRequest{{DryRun: true}, {Undeployed: true}, {Planned: &api.GC{}}, {Services: []string{"other"}}} {
+					req.System = "default"
+					if _, err := a.Garbage.DeleteLogs(ctx, req); err != nil || len(a.Garbage.AbandonedLogs(ctx)) != 2 {
+						s.t.Errorf("%+v deletes a log on %s, or fails: %v", req, node, err)
+					}
+				}
+				_, err := a.Garbage.DeleteLogs(ctx, api.GCRequest{System: "default"})
+				if left, _ := fs.Glob(os.DirFS(dir), "*"); strings.Join(left, " ") != want {
+					s.t.Errorf("%s keeps %v, want %s", node, left, want)
+				}
+				return err
+			}))
+		}
+	}}.run(t, strike{})
+}
+
 func TestCopyThatMustStayIsNoFailureOfGC(t *testing.T) {
 	story{"gc-keeps-late", 2, ownState, func(s *site) {
 		s.pin("n2")

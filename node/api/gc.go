@@ -29,6 +29,16 @@ type GC struct {
 
 	Packages []CollectedPackages `json:"packages"` // by node
 	Kept     []KeptCopy          `json:"kept,omitempty"`
+	Logs     []CollectedLog      `json:"logs,omitempty"`
+}
+
+// CollectedLog is the log that a service, or a replica of it, has left on a node where it no longer runs.
+type CollectedLog struct {
+	Service string `json:"service"`
+	Node    string `json:"node"` // name
+	Size    int64  `json:"size"` // bytes that its deletion frees
+	Deleted bool   `json:"deleted"`
+	Error   string `json:"error,omitempty"`
 }
 
 // KeptCopy is an unwanted state that stays on its node, because the newer data are out of reach.

@@ -16,6 +16,11 @@ func (plan *GC) Allows(c CollectedState) bool {
 	})
 }
 
+// AllowsLog reports whether the confirmed plan covers deleting a log.
+func (plan *GC) AllowsLog(l CollectedLog) bool {
+	return plan == nil || slices.ContainsFunc(plan.Logs, func(shown CollectedLog) bool { return shown.Service == l.Service && shown.Node == l.Node })
+}
+
 // AllowsSnapshot reports whether the confirmed plan covers deleting a snapshot. For a snapshot that this same run took on the node justTakenOn, the
 // plan must have said that no snapshot is kept.
 func (plan *GC) AllowsSnapshot(x DroppedSnapshot, justTakenOn string) bool {

@@ -37,7 +37,7 @@ func (n *Restorer) Salvage(ctx context.Context, req api.SalvageRequest) (api.Sal
 			out.Generation = cmp.Or(loss.Stray, out.Generation)
 		}
 	}
-	if err := gc.CheckServicesKnown(s, api.GCRequest{System: req.System, Services: []string{req.Service}}, nil); err != nil && len(losses) == 0 {
+	if err := gc.CheckServicesKnown(s, api.GCRequest{System: req.System, Services: []string{req.Service}}, api.GC{}); err != nil && len(losses) == 0 {
 		return out, err
 	}
 	switch {

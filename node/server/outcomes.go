@@ -156,6 +156,9 @@ func collectionResult(gc api.GC) access.Result {
 	for _, s := range gc.States {
 		causes = append(causes, causeAt(s.Service+" on "+s.Node, s.Error))
 	}
+	for _, l := range gc.Logs {
+		causes = append(causes, causeAt("the log of "+l.Service+" on "+l.Node, l.Error))
+	}
 	for _, p := range gc.Packages {
 		causes = append(causes, causeAt("packages on "+p.Node, p.Error))
 	}

@@ -9,6 +9,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"time"
 
@@ -273,6 +274,17 @@ func Rotated(path string, i int) string {
 }
 
 func Path(dir, name string) string { return filepath.Join(dir, name+".log") }
+
+var fileNamePattern = regexp.MustCompile(`^(.+)\.log(\.[0-9]+)?$`)
+
+// NameOfFile returns the name of the log to which a file belongs. It reverses Path and Rotated.
+func NameOfFile(file string) (name string, isLog bool) {
+	parts := fileNamePattern.FindStringSubmatch(filepath.Base(file))
+	if parts == nil {
+		return "", false
+	}
+	return parts[1], true
+}
 
 func closeAll(files []*os.File) {
 	for _, f := range files {

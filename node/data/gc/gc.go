@@ -58,7 +58,7 @@ func (n *Collector) Collect(ctx context.Context, req api.GCRequest) (api.GC, err
 		n.awaitStop(ctx, req.System)
 	}
 	out, unreached := n.askAllForGarbage(ctx, req)
-	if err := CheckServicesKnown(n.Cluster.State(), req, out.States); err != nil && !req.Undeployed && len(out.Unreached) == 0 {
+	if err := CheckServicesKnown(n.Cluster.State(), req, out); err != nil && !req.Undeployed && len(out.Unreached) == 0 {
 		return api.GC{}, err
 	}
 	asked := snapshots.Collection{System: req.System, Services: req.Services, Keep: req.Keep, Strays: req.Strays}
@@ -89,6 +89,9 @@ func deletesUndeployedData(s *state.State, req api.GCRequest) bool {
 
 // collectHere does this node's part of gc.
 func (n *Collector) collectHere(ctx context.Context, req api.GCRequest) (out api.GC, err error) {
+	if out.Logs, err = n.Agent.Garbage.DeleteLogs(ctx, req); err != nil { // first, because a last snapshot may need their space
+		return out, err
+	}
 	out.States, out.Kept, err = n.Agent.Garbage.Run(ctx, req)
 	if err == nil && req.Packages {
 		out.Packages = []api.CollectedPackages{n.Content.CollectNow(ctx, req.DryRun)}
@@ -96,11 +99,14 @@ func (n *Collector) collectHere(ctx context.Context, req api.GCRequest) (out api
 	return out, err
 }
 
-// CheckServicesKnown returns the error for a service that has no instance, state or snapshot.
-func CheckServicesKnown(s *state.State, req api.GCRequest, found []api.CollectedState) error {
+// CheckServicesKnown returns the error for a service that has no instance, state, snapshot or log.
+func CheckServicesKnown(s *state.State, req api.GCRequest, found api.GC) error {
 	known := state.KnownServices(s, req.System)
-	for _, f := range found {
+	for _, f := range found.States {
 		known = append(known, f.Service)
+	}
+	for _, l := range found.Logs {
+		known = append(known, l.Service)
 	}
 	for _, name := range req.Services {
 		if !slices.Contains(known, name) {
@@ -118,6 +124,7 @@ func (n *Collector) askAllForGarbage(ctx context.Context, req api.GCRequest) (ou
 	for _, a := range rpc.OnEach(ctx, callGC, n.Cluster.Up, cluster.IDsByName(n.Cluster.State()), req, n.collectHere) {
 		out.Packages = append(out.Packages, a.Value.Packages...)
 		out.Kept = append(out.Kept, a.Value.Kept...)
+		out.Logs = append(out.Logs, a.Value.Logs...)
 		if out.States = append(out.States, a.Value.States...); a.Err != nil {
 			out.Unreached = append(out.Unreached, fmt.Sprintf("%s: %v", n.Cluster.State().NodeName(a.Node), a.Err))
 			unreached = append(unreached, a.Node)

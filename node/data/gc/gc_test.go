@@ -38,15 +38,15 @@ func TestGCKnowsServices(t *testing.T) {
 	s.ByService = s.ByService.Set("default/staff/instance", struct{}{})
 	s.Custody = s.Custody.Set("default/gone/process", state.Custody{})
 	s.Snapshots = s.Snapshots.Set(state.SnapshotKey("default", "saved", "process", 1), state.Snapshot{})
-	left := []api.CollectedState{{Service: "left"}}
-	if err := CheckServicesKnown(s, api.GCRequest{System: "default", Services: []string{"staff", "gone", "saved", "left"}}, left); err != nil {
+	left := api.GC{States: []api.CollectedState{{Service: "left"}}, Logs: []api.CollectedLog{{Service: "logged"}}}
+	if err := CheckServicesKnown(s, api.GCRequest{System: "default", Services: []string{"staff", "gone", "saved", "left", "logged"}}, left); err != nil {
 		t.Error(err)
 	}
 	var e *api.Error
 	if err := CheckServicesKnown(s, api.GCRequest{System: "default", Services: []string{"staf"}}, left); !errors.As(err, &e) || e.Code != api.CodeNotFound || !strings.Contains(e.Hint, `"staff"`) {
 		t.Errorf("%+v", e)
 	}
-	if err := CheckServicesKnown(s, api.GCRequest{System: "other", Services: []string{"staff"}}, nil); err == nil {
+	if err := CheckServicesKnown(s, api.GCRequest{System: "other", Services: []string{"staff"}}, api.GC{}); err == nil {
 		t.Error("a service of another system is known")
 	}
 }
