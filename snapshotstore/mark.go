@@ -12,6 +12,7 @@ import (
 // moves objects. Objects that arrive later are not marked, so the caller must take its fence (cutoff time) first.
 type reachableSet struct {
 	slotSet
+	bytes int64 // the stored size of those objects
 	// unwanted has the damaged objects that had been moved aside when marking began, and that no root refers to.
 	unwanted map[ID]struct{}
 }
@@ -42,8 +43,9 @@ func (s *Store) addReachable(ctx context.Context, live *reachableSet, keep []ID,
 		}
 		delete(live.unwanted, c.ID)
 		l, here := s.packs.index.lookup(c.ID)
-		if here {
+		if here && !live.has(l.slot) {
 			live.add(l.slot)
+			live.bytes += int64(l.length)
 		}
 		if c.Kind == tree.Chunk || here && expanded.has(l.slot) {
 			continue

@@ -52,3 +52,23 @@ func (s *Store) Lacking(ctx context.Context, root ID) (bytes int64, err error) {
 	})
 	return bytes, err
 }
+
+// BytesBeyond returns how much space each group of trees takes in this store beyond that of the trees in keep. An object that several groups share
+// counts for the first.
+func (s *Store) BytesBeyond(ctx context.Context, keep []ID, groups [][]ID) ([]int64, error) {
+	s.collecting.Lock()
+	defer s.collecting.Unlock()
+	live, err := s.markReachable(ctx, keep)
+	if err != nil {
+		return nil, err
+	}
+	sizes := make([]int64, len(groups))
+	for i, roots := range groups {
+		before := live.bytes
+		if err := s.addReachable(ctx, live, roots, true); err != nil {
+			return nil, err
+		}
+		sizes[i] = live.bytes - before
+	}
+	return sizes, nil
+}

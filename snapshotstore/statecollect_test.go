@@ -132,3 +132,18 @@ func TestHostileSnapshots(t *testing.T) {
 	restore(t, s, root, dest, RestoreOptions{})
 	verified(t, s, root, dest)
 }
+
+func TestSharedDataIsNotFreedByDeletingOneSnapshot(t *testing.T) {
+	t.Parallel()
+	const size = 100_000
+	s, shared := stateStore(t, Options{}), noise(1, size)
+	put := func(content map[string]string) []ID {
+		return []ID{putState(t, s, files(t, content), StateOptions{}).Root}
+	}
+	kept, larger, zeros := put(map[string]string{"a": shared}), put(map[string]string{"a": shared, "b": noise(2, size)}), put(map[string]string{"a": string(make([]byte, size))})
+	got, err := s.BytesBeyond(ctxb, kept, [][]ID{kept, larger, zeros})
+	check(t, err)
+	if got[0] != 0 || got[1] < size/2 || got[1] > size*11/10 || got[2] > size/10 {
+		t.Errorf("the same, a larger and a compressible snapshot take %v bytes", got)
+	}
+}

@@ -1,11 +1,13 @@
 package health
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/budget"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 func TestWhatFillsADisk(t *testing.T) {
@@ -29,6 +31,9 @@ func TestWhatFillsADisk(t *testing.T) {
 		"undeployed":                   {noBytes, []ServiceFiles{files("default", "old", FilesOfData, 9e8, 1)}, []string{"isonomia gc --keep 0 --service old"}, 2},
 		"an undeployed host path":      {noBytes, []ServiceFiles{files("default", "old", FilesOfHostPath, 9e8, 1)}, []string{"do not need from /d/old isonomia df"}, 2},
 		"nothing of a service":         {noBytes, []ServiceFiles{files("default", "web", FilesOfContainer, 4e7, 1)}, []string{"isonomia df n1"}, 1},
+		"a removed service's log":      {noBytes, []ServiceFiles{data, files("default", "old", FilesOfOldLog, 6e7, 1)}, []string{"no longer need to read it isonomia gc --service old"}, 3},
+		"logs that help together":      {noBytes, []ServiceFiles{data, files("default", "a", FilesOfOldLog, 3e7, 1), files("default", "b", FilesOfOldLog, 3e7, 1), files("default", "c", FilesOfOldLog, 1e4, 1)}, []string{"gc --service a", "gc --service b"}, 4},
+		"a log that does not help":     {noBytes, []ServiceFiles{data, files("default", "old", FilesOfOldLog, 3e7, 1)}, []string{"do not need from /d/web"}, 2},
 		"another system":               {noBytes, []ServiceFiles{files("other", "secret", FilesOfContainer, 9e8, 1)}, []string{"isonomia status --all"}, 1},
 	} {
 		e := problemChecker{s: c.S, seen: Observations{Systems: map[string]Wanted{"default": {}},
@@ -46,17 +51,54 @@ func TestWhatFillsADisk(t *testing.T) {
 	}
 }
 
-func TestOnlyARunningContainerIsSuggestedForExec(t *testing.T) {
+func TestOnlyAContainerThatKeepsRunningIsSuggestedForExec(t *testing.T) {
 	c := modeltest.NewCluster(t, 1)
 	c.Run(modeltest.Service("web", ""))
 	web := c.Instance("web")
 	web.Spec.Launch.Container.Enabled = true
 	c.S.Instances = c.S.Instances.Set(web.Key, web)
-	for isRunning, want := range map[bool]string{true: "isonomia exec web sh", false: "isonomia df"} {
-		e := problemChecker{s: c.S, seen: Observations{Instances: map[string]Instance{web.Key: {Running: isRunning}}}}
-		if _, _, command := e.describeFiles(ServiceFiles{System: "default", Service: "web", Kind: FilesOfData}); command != want {
-			t.Errorf("running: %t: status suggests %s", isRunning, command)
+	for _, row := range []struct {
+		seen Instance
+		want string
+	}{
+		{Instance{Running: true}, "isonomia exec web sh"},
+		{Instance{Running: true, Trouble: "exited with status 1 (attempt 7)"}, "isonomia run --entrypoint sh web"},
+		{Instance{}, "isonomia run --entrypoint sh web"},
+	} {
+		e := problemChecker{s: c.S, seen: Observations{Instances: map[string]Instance{web.Key: row.seen}}}
+		if _, _, command := e.describeFiles(web.Node, ServiceFiles{System: "default", Service: "web", Kind: FilesOfData}); command != row.want {
+			t.Errorf("%+v: status suggests %s", row.seen, command)
 		}
+	}
+}
+
+func TestWhatIsNotLiveIsNamedFirst(t *testing.T) {
+	c := modeltest.NewCluster(t, 2)
+	deployed := modeltest.Service("app", "state {}") + modeltest.Service("moved", "state {}")
+	c.Run(deployed + modeltest.Service("removed", "state {}") + modeltest.Pin(`app = ["n1"], removed = ["n1"], moved = ["n2"]`))
+	for _, id := range []string{"app-1", "app-2", "removed-1"} {
+		service, _, _ := strings.Cut(id, "-")
+		c.AddSnapshot(service, state.Snapshot{ID: id})
+	}
+	c.Run(deployed + modeltest.Pin(`app = ["n1"], moved = ["n2"]`))
+
+	groups, kept := DeletableSnapshots(c.S, "id-n1")
+	if len(groups) != 2 || !slices.Equal(groups[0].Trees, []string{"app-1"}) || !slices.Equal(kept, []string{"app-2"}) {
+		t.Fatalf("gc can delete %+v, and keeps %v", groups, kept)
+	}
+	d := FullDisk{Size: budget.Amount{Bytes: 1e9}, Files: []ServiceFiles{groups[0].ServiceFiles, groups[1].ServiceFiles,
+		{System: "default", Service: "moved", Kind: FilesOfData}, {System: "default", Service: "app", Kind: FilesOfData, Bytes: 6e8}}}
+	for i := range 3 {
+		d.Files[i].Bytes = 6e7
+	}
+	e := problemChecker{s: c.S, seen: Observations{Systems: map[string]Wanted{"default": {}}, FullDisks: map[string]FullDisk{"id-n1": d}}}
+	e.checkFullDisk(c.S.Nodes.At("id-n1"))
+	var hints []string
+	for _, p := range slices.SortedFunc(slices.Values(e.problems), compareProblems) {
+		hints = append(hints, p.Hint)
+	}
+	if want := []string{"isonomia gc --keep 1 --service app", "isonomia gc --service moved", "isonomia gc --keep 0 --service removed", "isonomia df"}; !slices.Equal(hints, want) {
+		t.Errorf("status suggests %q, want %q", hints, want)
 	}
 }
 
@@ -66,7 +108,7 @@ func TestNamingFilesChangesNoInstance(t *testing.T) {
 	c.Run(modeltest.Service("web", ""))
 	c.Deploy(strings.Replace(modeltest.Service("web", ""), `"run"`, `"run", "2"`, 1))
 	e := problemChecker{s: c.S.Still()}
-	e.describeFiles(ServiceFiles{System: "default", Service: "web", Kind: FilesOfData})
+	e.describeFiles("id-n1", ServiceFiles{System: "default", Service: "web", Kind: FilesOfData})
 	if all := e.s.ServiceInstances("default", "web"); len(all) != 2 || all[0].Key == "" || all[1].Key == "" {
 		t.Errorf("the instances are now %+v", all)
 	}

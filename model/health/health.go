@@ -64,6 +64,8 @@ type Problem struct {
 	Cause *Problem
 
 	timesOut bool // the problem is a timeout, so an overloaded node may be its cause
+	// isLastResort says that the advice deletes live data. Such a problem is listed after the others of its severity.
+	isLastResort bool
 }
 
 // Observations is the input of Problems that is not in the replicated State: what this node has measured or been told by other nodes.
@@ -160,6 +162,12 @@ func Problems(s *state.State, seen Observations) []Problem {
 }
 
 func compareProblems(a, b Problem) int {
+	if a.Severity == b.Severity && a.isLastResort != b.isLastResort {
+		if a.isLastResort {
+			return 1
+		}
+		return -1
+	}
 	return cmp.Or(cmp.Compare(slices.Index(severitiesByUrgency, a.Severity), slices.Index(severitiesByUrgency, b.Severity)), cmp.Compare(a.System, b.System),
 		cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Message, b.Message))
 }

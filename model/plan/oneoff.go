@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // This file decides what the words of "isonomia run SERVICE WORDS" mean, and where they run.
@@ -76,6 +77,11 @@ func OnlyAdds(s *state.State, p diff.Plan) bool {
 // else they replace the command of a one-off instance, as in Docker.
 func AppendsWords(s *state.State, r state.Instance) bool {
 	return (r.Job || r.IsJob()) && !query.IsComposeProject(intentOfInstance(s, r).Source)
+}
+
+// TakesOneOff reports whether "isonomia run" can start a copy of an instance with another command.
+func TakesOneOff(s *state.State, r state.Instance) bool {
+	return types.Runs(r.Spec.Type) && !AppendsWords(s, r)
 }
 
 // OwnEntrypointWords returns how many words of an instance's command are an entry point that its model sets, and so precede a one-off command.

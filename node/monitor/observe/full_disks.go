@@ -2,6 +2,7 @@ package observe
 
 import (
 	"context"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
 // fullDiskScanPause is how many times its own duration a scan is reused, since the leader asks every few seconds while a disk is full.
@@ -70,7 +72,43 @@ func (n *Observer) localFullDisk(ctx context.Context, _ struct{}) (health.FullDi
 	}
 	ctx, cancel := context.WithTimeout(ctx, cluster.ObservePatience/2)
 	defer cancel()
-	d := health.FullDisk{FileSystem: space.FileSystem(), Files: n.fullDisk.latest(ctx, n.Agent.ServiceFiles)}
-	d.Files = d.Largest()
+	d := health.FullDisk{FileSystem: space.FileSystem(), Files: n.fullDisk.latest(ctx, n.measureFiles)}
+	d.Files = d.Classified(n.Cluster.State(), n.Cluster.Self).Largest()
 	return d, nil
+}
+
+// measureFiles measures everything on this node's disk that a user can delete.
+func (n *Observer) measureFiles(ctx context.Context) []health.ServiceFiles {
+	return slices.Concat(n.Agent.ServiceFiles(ctx), n.Agent.Garbage.AbandonedLogs(ctx), n.measureSnapshots(ctx))
+}
+
+// measureSnapshots asks the store, because snapshots are compressed and share data, so their recorded sizes do not tell what a deletion frees.
+func (n *Observer) measureSnapshots(ctx context.Context) (all []health.ServiceFiles) {
+	groups, kept := health.DeletableSnapshots(n.Cluster.State(), n.Cluster.Self)
+	if len(groups) == 0 || !disk.Same(filepath.Join(n.Dir, "store"), n.Dir) {
+		return nil
+	}
+	var roots [][]snapshotstore.ID
+	for _, g := range groups {
+		roots = append(roots, treeIDs(g.Trees))
+	}
+	sizes, err := n.Store.BytesBeyond(ctx, treeIDs(kept), roots)
+	if err != nil {
+		n.Log.Debug("cannot measure the snapshots on the full disk", "err", err)
+		return nil
+	}
+	for i, g := range groups {
+		g.Bytes = sizes[i]
+		all = append(all, g.ServiceFiles)
+	}
+	return all
+}
+
+func treeIDs(trees []string) (ids []snapshotstore.ID) {
+	for _, tree := range trees {
+		if id, err := snapshotstore.ParseID(tree); err == nil { // what is no id takes no space in the store
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
