@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/filecopy"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -53,7 +54,11 @@ func (n *sessions) execHere(w http.ResponseWriter, r *http.Request, inst state.I
 	}
 	return n.serveCommand(context.Background(), w, r, inst, req, holds, func(ctx context.Context, b process.Beside, ready func()) (int, error) {
 		ready()
-		return target.Exec(ctx, b, req.Command)
+		code, err := target.Exec(ctx, b, req.Command)
+		if err != nil && target.HasEnded() {
+			return 0, n.notRunningError(inst)
+		}
+		return code, err
 	})
 }
 
@@ -128,11 +133,14 @@ func (n *sessions) target(r *http.Request, inst state.Instance, user string, wit
 	ctx := r.Context()
 	t = session.Target{User: user, MayBeRoot: n.maySessionRunAsRoot(r, inst)}
 	observed := func() bool {
-		t.PID = n.agent.Observed()[inst.Key].PID
+		t.PID = 0
+		if seen := n.agent.Observed()[inst.Key]; seen.Running { // until a restart, the observation keeps the id of the process that has exited
+			t.PID = seen.PID
+		}
 		if oneOff := n.agent.RunningOneOff(inst.Key); oneOff != nil {
 			t.PID, t.Given = oneOff.PID, oneOff.Given
 		}
-		return t.PID != 0 || !types.Runs(inst.Spec.Type) && !inst.IsImageServer()
+		return t.PID != 0 && !t.HasEnded() || t.PID == 0 && !types.Runs(inst.Spec.Type) && !inst.IsImageServer()
 	}
 	if !wait.Retry(ctx, observeWithin, observeWithin/100, observed) {
 		return t, n.notRunningError(inst)
@@ -202,7 +210,23 @@ func instanceToEnter(s *state.State, here string, req api.ExecRequest) (state.In
 	if api.CodeOf(err) != api.CodeConflict {
 		return inst, err
 	}
-	return findInstance(s, here, req, isStartingProgram)
+	inst, err = findInstance(s, here, req, isStartingProgram)
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Hint == statusHint {
+		if template, err := oneOffTemplateInstance(s, here, req); err == nil {
+			e.Hint = notRunningHint(s, template)
+		}
+	}
+	return inst, err
+}
+
+const statusHint = "See isonomia status."
+
+// notRunningHint offers run, which needs no running program, if it works for the instance.
+func notRunningHint(s *state.State, r state.Instance) string {
+	if !plan.TakesOneOff(s, r) {
+		return statusHint
+	}
+	return "To see why: isonomia status. To work on its data in a new container: isonomia run " + r.Service + " -- COMMAND"
 }
 
 // findInstance finds an instance of a service to run something in: on the node named, or here, or anywhere.
@@ -230,7 +254,7 @@ func findInstance(s *state.State, here string, req api.ExecRequest, fits func(st
 
 // notActive says why none of the instances takes a command.
 func notActive(req api.ExecRequest, instances []state.Instance) error {
-	why, hint := "is not running at the moment", "See isonomia status."
+	why, hint := "is not running at the moment", statusHint
 	for _, r := range instances {
 		if r.Phase == state.Sleeping {
 			hint = "The service is sleeping. It starts when a client connects to it."

@@ -132,6 +132,10 @@ func (n *sessions) databaseServerOf(inst state.Instance) (_ state.Instance, runs
 // runInDatabaseServer acts like exec, because a second server would not notice the first, and would damage the data.
 func (n *sessions) runInDatabaseServer(w http.ResponseWriter, r *http.Request, inst, server state.Instance, req api.ExecRequest) error {
 	n.agent.ForgetOneOff(inst.Key)
+	if types.Runs(server.Spec.Type) && !n.agent.Observed()[server.Key].Running {
+		return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: inst.Service + " is a database that may restart at any moment, so no second container may use its data",
+			Hint: fmt.Sprintf("Stop it first, with isonomia stop %s.", inst.Service)}
+	}
 	was, now := server.Spec, inst.Spec
 	if len(req.Command) > 0 && slices.Equal(was.Packages(), now.Packages()) && was.Launch.Binds == now.Launch.Binds && was.Launch.Mounts == now.Launch.Mounts {
 		return n.execHere(w, r, server, req)

@@ -77,7 +77,8 @@ func (n *sessions) forwardSession(w http.ResponseWriter, r *http.Request, call s
 }
 
 func (n *sessions) notRunningError(inst state.Instance) error {
-	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("%s is not running on %s at the moment", inst.Service, n.cluster.Name), Hint: "See isonomia status."}
+	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("%s is not running on %s at the moment", inst.Service, n.cluster.Name),
+		Hint: notRunningHint(n.cluster.State(), inst)}
 }
 
 func sessionInterruptedError(inst state.Instance) error {

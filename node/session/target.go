@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -44,6 +46,12 @@ func (t Target) Exec(ctx context.Context, b process.Beside, command []string) (i
 		return b.RunFor(ctx, t.Shell)
 	}
 	return b.Run(ctx, t.PID)
+}
+
+// HasEnded reports whether the target's process has exited. Entering it then fails in many ways, none of which tells a user the reason.
+func (t Target) HasEnded() bool {
+	_, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", t.PID)) // a process loses this link even before it is reaped
+	return t.PID != 0 && errors.Is(err, fs.ErrNotExist)
 }
 
 func (t Target) checkOptions() error {
