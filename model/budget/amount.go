@@ -68,6 +68,16 @@ func (f FileSystem) SparePart() Amount {
 // IsExhausted reports whether so little is free that even the few small files of a container's start may not fit.
 func (f FileSystem) IsExhausted() bool { return f.Lack(f.Spare(PartsOfStart)) != Amount{} }
 
+// PartsForContainer returns how many of the SpareParts must be released for a new container to fit. That exceeds PartsOfStart on a very small disk,
+// whose parts are smaller.
+func (f FileSystem) PartsForContainer() (parts int64) {
+	lack := f.Lack(Amount{PartsOfStart * maxSparePartBytes, PartsOfStart * maxSparePartInodes})
+	for parts < SpareParts && lack.Beyond(f.Spare(parts)) != (Amount{}) {
+		parts++
+	}
+	return parts
+}
+
 // Spare returns the size of so many of the SpareParts.
 func (f FileSystem) Spare(parts int64) Amount {
 	part := f.SparePart()

@@ -22,3 +22,12 @@ func TestFullFileSystem(t *testing.T) {
 		}
 	}
 }
+
+func TestPartsForContainer(t *testing.T) {
+	for _, row := range []struct{ inodes, free, want int64 }{{1e6, 1000, 0}, {1e6, 0, PartsOfStart}, {4000, 22, 5}, {0, 0, 0}} {
+		f := FileSystem{Size: Amount{1e9, row.inodes}, Free: Amount{5e8, row.free}}
+		if got := f.PartsForContainer(); got != row.want {
+			t.Errorf("%+v: %d parts are released", row, got)
+		}
+	}
+}

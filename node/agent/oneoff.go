@@ -61,7 +61,7 @@ func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string
 		return &api.Error{Code: api.CodeConflict, Where: r.Service, Message: "another command already uses this container"}
 	}
 	defer a.ForgetOneOff(r.Key)
-	disk.ReleaseSpare(a.cfg.Dir, disk.ForCommand) // the command may be the only way to delete what fills the disk
+	disk.ReleaseSpareForContainer(a.cfg.Dir) // the command may be the only way to delete what fills the disk
 	checks := []hook{{"await mirror", i.awaitMirror}, {"check state directory", i.checkStateDir}, {"check disks", i.checkDisksOfHostPaths}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"fetch packages", i.fetchPackages},
 		{"create host paths", i.createHostPaths}, {"await the owner of its network", a.awaitSharedNetworkContainer}, {"bring the project's edits", a.prepareMountsOf}, {"await routes", a.awaitRoutesOf},
 		{"create its data", a.createFirstData}}

@@ -42,12 +42,19 @@ func sparePartDir(dataDir string, n int) string {
 // ReleaseSpare deletes some spare files if the disk of a data directory has no room even for small files. A Watch replaces them once there is room.
 func ReleaseSpare(dataDir string, p Purpose) {
 	if s, err := SpaceAt(dataDir); err == nil && s.FileSystem().IsExhausted() {
-		releaseSpare(dataDir, p)
+		releaseSpare(dataDir, p, partsAtOnce)
 	}
 }
 
-func releaseSpare(dataDir string, p Purpose) {
-	for n, released := budget.SpareParts-1, 0; n >= int(p) && released < partsAtOnce; n-- {
+// ReleaseSpareForContainer deletes as many spare files as the container of a person's command needs.
+func ReleaseSpareForContainer(dataDir string) {
+	if s, err := SpaceAt(dataDir); err == nil {
+		releaseSpare(dataDir, ForCommand, s.FileSystem().PartsForContainer())
+	}
+}
+
+func releaseSpare(dataDir string, p Purpose, parts int64) {
+	for n, released := budget.SpareParts-1, int64(0); n >= int(p) && released < parts; n-- {
 		dir := sparePartDir(dataDir, n)
 		if _, err := os.Lstat(dir); err == nil && os.RemoveAll(dir) == nil {
 			released++
@@ -119,7 +126,7 @@ func allocate(f *os.File, bytes int64) error {
 // keepRoom occupies what the node will need on a full disk, as far as there is room. logIsFull says that the log has used up its blocks.
 func (w *Watch) keepRoom(s Space, logIsFull bool) {
 	if logIsFull {
-		releaseSpare(w.cfg.Dir, ForNode)
+		releaseSpare(w.cfg.Dir, ForNode, partsAtOnce)
 	}
 	system := s.FileSystem()
 	err := allocateAhead(w.cfg.LogFile, system.LogAhead())
