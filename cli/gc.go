@@ -27,7 +27,7 @@ func newGCCommand(c *console) *cobra.Command {
 	g := &collection{console: c}
 	cmd := &cobra.Command{
 		Use:   "gc",
-		Short: "Delete unused data, logs, images and packages, and old snapshots",
+		Short: "Delete unused data, logs, images, packages and old snapshots",
 		Long: "Delete data that no service uses any more, on every node that is up. This means old copies on nodes that a service has moved\n" +
 			"away from, and the data of services that are no longer deployed. A last snapshot of each undeployed service is kept. The\n" +
 			"command first shows what it would delete, and deletes nothing beyond that list.\n\n" +
