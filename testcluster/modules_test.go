@@ -206,6 +206,10 @@ func TestServedDatabaseMoves_Long(t *testing.T) {
 		}
 		sql(t, c, "SELECT name FROM account ORDER BY name", want)
 	}
+	if r := cli(t, c.Node(0), "gc", "--yes"); r.Failure() != nil || !strings.Contains(r.Stdout, "n3") {
+		t.Errorf("gc does not delete the old copy in the running server of n3: %s%v", r.Stdout, r.Failure())
+	}
+	sql(t, c, "SELECT name FROM account ORDER BY name", want)
 }
 
 var servers atomic.Int32 // counts the clusters with servers, for names of their own

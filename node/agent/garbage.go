@@ -275,7 +275,8 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, how deletion) 
 	if reason := reconcile.WhyKept(s, t.Spec, g.prober(ctx)); reason != "" {
 		return keptError(reason)
 	}
-	if host := g.hostOf(t); host != "" && !s.HasInstanceIn(t.Spec.System, state.Active, func(r state.Instance) bool { return r.Service == host && r.Node == g.cfg.Node && !r.Replicates }) {
+	runsHere := func(r state.Instance) bool { return r.Phase == state.Active && r.Node == g.cfg.Node && !r.Replicates }
+	if host := g.hostOf(t); host != "" && !slices.ContainsFunc(s.ServiceInstances(t.Spec.System, host), runsHere) {
 		marks, ok := t.Module.(interface{ Forget(activate.Instance) error })
 		if _, err := os.Lstat(g.instances.dir.state(t.Spec.System, host)); ok && !last && errors.Is(err, fs.ErrNotExist) {
 			return marks.Forget(t.Instance) // it went with the server's files
