@@ -94,13 +94,14 @@ func wantOtherSystemsHidden(t *testing.T, n *testNode) {
 	testkit.Check(t, err)
 	defer ann.Close()
 	for c, sees := range map[*api.Client]bool{n.Client: true, ann.Client(): false} {
-		if entries, err := c.Timeline(ctx, "default", ""); err != nil || (len(entries) > 0) != sees {
+		if entries, err := c.Timeline(ctx, "", ""); err != nil || (len(entries) > 0) != sees {
 			t.Errorf("sees %v: %+v, %v", sees, entries, err)
 		}
 		if plan, err := c.PlanDrain(ctx, api.DrainRequest{Node: "n2"}); err != nil || (len(plan.Plans) > 0) != sees {
 			t.Errorf("sees %v: %+v, %v", sees, plan, err)
 		}
 	}
+	contains(t, fmt.Sprint(ann.Client().Timeline(ctx, "default", "")), "of shop only")
 	contains(t, fmt.Sprint(ann.Client().PlanSnapshot(ctx, api.SnapshotRequest{Service: "notes"})), "of shop only")
 	contains(t, fmt.Sprint(ann.Client().PlanRestore(ctx, api.RestoreRequest{Service: "notes"})), "of shop only")
 }
