@@ -80,7 +80,7 @@ func TestFromDisnix_Long(t *testing.T) {
 		t.Fatalf("a second import: %+v", r)
 	}
 	run(`Sent [\d.]+ Mi?B`, "deploy", model, "--yes")
-	run("fileset/pageData, generation 1", "import", "dysnomia", dir+"/dysnomia")
+	run("fileset/pageData, snapshot 1", "import", "dysnomia", dir+"/dysnomia")
 	run("", "restore", "pagedata", "--yes")
 	c.AwaitSettled(smokeTimeout, 1)
 	Await(t, "the imported page", smokeTimeout, func() error {

@@ -50,11 +50,16 @@ func TestHostPathsAreRestoredInPlace_Long(t *testing.T) {
 	onNode(t, n, "rm /srv/shop/cache/large; mount -o remount,size=1m /srv/shop/cache")
 	says(t, shop.cli("restore", "--yes"), 1, "no space left")
 
-	t.Log("a restore that fails half-way is undone")
+	t.Log("a disk with too few inodes")
 	onNode(t, n, "mount -o remount,size=2m,nr_inodes=2 /srv/shop/cache")
 	write("newer")
-	says(t, shop.cli("restore", "--yes"), 4, "unchanged", "no space left")
+	says(t, shop.cli("restore", "--yes"), 1, "Nothing was changed", "more inodes")
+
+	t.Log("a restore that fails half-way is undone")
+	onNode(t, n, "mount -o remount,nr_inodes=100,ro /srv/shop/cache")
+	says(t, shop.cli("restore", "--yes"), 4, "unchanged", "read-only")
 	has("newer")
+	onNode(t, n, "mount -o remount,rw /srv/shop/cache")
 
 	t.Log("another system")
 	other := newComposeProject(t, n, "other")

@@ -38,5 +38,5 @@ func TestDryRunsAndLookingBack_Long(t *testing.T) {
 	says(t, cli(t, n, strings.Fields(command+" --tail 20")...), 0, "last words")
 	says(t, cli(t, n, "logs", "notes", "--grep", "^need", "--tail", "1"), 0, "notes@n2 Needle")
 	says(t, cli(t, n, "logs", "notes", "--grep", "("), 2, "missing closing )")
-	says(t, cli(t, n, "events", "--service", "notes", "--tail", "1"), 0, "notes: ")
+	says(t, cli(t, n, "events", "--service", "notes", "--tail", "1"), 0, "auto-rollback notes on n2")
 }

@@ -106,4 +106,5 @@ func TestVerificationOfADatabase_Long(t *testing.T) {
 	awaitOutput(t, n, "snapshot_failing", "status", "--json")
 	awaitShell("a new file", `touch "${0%/stage/*}/state/default/notes/live/new"`)
 	awaitOutput(t, n, "notes    2", "snapshots", "notes")
+	psql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'", "") // on SIGTERM, the server would wait for that session
 }
