@@ -27,7 +27,7 @@ const (
 	// A node gets no new services, because its disk is slow. The problem is critical if the disk is full, read-only or broken. The node
 	// recovers automatically after you free space or repair the disk.
 	NodeSick Code = "node_sick"
-	// A node's disk is full, and a service's files take a large part of it. The message says how to
+	// A node's disk is full, and a service's files, snapshots or old logs take a large part of it. The message says how to
 	// [free the space](../guides/DISK.md#when-a-disk-is-full).
 	ServiceFillsDisk Code = "service_fills_disk"
 	// A node is [short of memory, CPU time or disk throughput](#overloaded-nodes). Limit or move the largest consumer, which the message
