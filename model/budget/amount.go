@@ -45,6 +45,13 @@ func (f FileSystem) Lack(need Amount) Amount {
 // IsFull reports whether less than the node's reserve is free.
 func (f FileSystem) IsFull() bool { return f.Lack(f.NodeReserve()) != Amount{} }
 
+// AfterBeingFull returns the file system as a node sees it whose disk has been full. That node needs a quarter more than its reserve to recover.
+func (f FileSystem) AfterBeingFull() FileSystem {
+	reserve := f.NodeReserve()
+	f.Free = f.Free.Beyond(Amount{reserve.Bytes / 4, reserve.Inodes / 4})
+	return f
+}
+
 // IsFilledBy reports whether the disk is full, and would have the node's reserve of what it lacks most without these files.
 func (f FileSystem) IsFilledBy(files Amount) bool {
 	reserve := f.NodeReserve()

@@ -31,3 +31,14 @@ func TestPartsForContainer(t *testing.T) {
 		}
 	}
 }
+
+// A node reports a full disk until a quarter more than its reserve is free. Until then, status must name what fills it.
+func TestFilesAreNamedUntilTheNodeRecovers(t *testing.T) {
+	t.Parallel()
+	for free, isNamed := range map[int64]bool{0: true, 40: true, 49: true, 50: false} {
+		f := FileSystem{Size: Amount{Bytes: 1e9, Inodes: 4000}, Free: Amount{Bytes: 9e8, Inodes: free}}
+		if got := f.AfterBeingFull().IsFilledBy(Amount{Inodes: 3500}); got != isNamed {
+			t.Errorf("with %d free inodes, the files are named: %v", free, got)
+		}
+	}
+}

@@ -87,11 +87,11 @@ func (was health) after(c check, dir string, now time.Time) health {
 }
 
 func (c check) diagnose(dir string, wasFull bool) health {
-	reserve := c.FileSystem().NodeReserve()
+	system := c.FileSystem()
 	if wasFull {
-		reserve = budget.Amount{Bytes: reserve.Bytes * 5 / 4, Inodes: reserve.Inodes * 5 / 4}
+		system = system.AfterBeingFull()
 	}
-	lack := c.FileSystem().Lack(reserve)
+	lack := system.Lack(system.NodeReserve())
 	switch {
 	case c.ReadOnly || errors.Is(c.err, syscall.EROFS):
 		return health{problem: readOnly, text: fmt.Sprintf("%s at %s", state.SickReadOnly, dir), noWrites: true}

@@ -67,12 +67,13 @@ func (n *Observer) askFullDisks(ctx context.Context, s *state.State, nodes map[s
 
 func (n *Observer) localFullDisk(ctx context.Context, _ struct{}) (health.FullDisk, error) {
 	space, err := disk.SpaceAt(n.Dir)
-	if err != nil || !space.FileSystem().IsFull() {
+	system := space.FileSystem().AfterBeingFull() // only such nodes are asked
+	if err != nil || !system.IsFull() {
 		return health.FullDisk{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, cluster.ObservePatience/2)
 	defer cancel()
-	d := health.FullDisk{FileSystem: space.FileSystem(), Files: n.fullDisk.latest(ctx, n.measureFiles)}
+	d := health.FullDisk{FileSystem: system, Files: n.fullDisk.latest(ctx, n.measureFiles)}
 	d.Files = d.Classified(n.Cluster.State(), n.Cluster.Self).Largest()
 	return d, nil
 }
