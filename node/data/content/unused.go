@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -32,7 +33,9 @@ func (c *Store) CollectNow(ctx context.Context, dryRun bool) api.CollectedPackag
 		stored, err = c.removeUnusedStoredPackages(ctx, s, pinned, since, dryRun)
 		out.Unused = append(out.Unused, stored...)
 	}
-	if err != nil {
+	if disk.IsFull(err) {
+		out.Error = "the disk is full, and the store needs a little space to shrink: first free some, as isonomia status shows"
+	} else if err != nil {
 		out.Error = err.Error()
 	}
 	return out
