@@ -155,17 +155,12 @@ func (e *problemChecker) describeFiles(node string, f ServiceFiles) (what, remed
 		return "the files of " + f.Service + " take", "it is not deployed, so delete it with its snapshots, after which only a backup can bring it back, or " + byHand, gc("--keep 0 ")
 	case FilesOfContainer:
 		command = "isonomia deploy --force-recreate"
-		if e.isComposeProject(f.System) {
+		if query.RunsComposeProject(e.s, f.System) {
 			command = "isonomia up --force-recreate " + f.Service
 		}
 		return "the files that " + f.Service + " has written outside its volumes take", "recreate the container, which deletes those files", command
 	}
 	return "the files of " + f.Service + " take", "enlarge the disk, or " + byHand, e.shellCommand(node, f)
-}
-
-func (e *problemChecker) isComposeProject(system string) bool {
-	deployed, _ := query.LastModel(e.s, system)
-	return query.IsComposeProject(deployed.Source)
 }
 
 // shellCommand returns the command that opens a shell in which the files can be deleted. A program that exits when its writes fail leaves no
@@ -177,14 +172,14 @@ func (e *problemChecker) shellCommand(node string, f ServiceFiles) string {
 			return "isonomia exec " + e.nameToEnter(r) + " sh"
 		}
 	}
-	for _, r := range users {
-		if plan.TakesOneOff(e.s, r) && e.isComposeProject(r.System) { // its dependencies may not start on the full disk
-			return "isonomia run --no-deps --entrypoint sh " + e.nameToEnter(r)
-		} else if plan.TakesOneOff(e.s, r) {
-			return "isonomia run --entrypoint sh " + e.nameToEnter(r)
-		}
+	i := slices.IndexFunc(users, func(r state.Instance) bool { return plan.TakesOneOff(e.s, r) })
+	switch {
+	case i < 0:
+		return "isonomia df"
+	case query.RunsComposeProject(e.s, f.System): // its dependencies may not start on the full disk
+		return "isonomia run --no-deps --entrypoint sh " + e.nameToEnter(users[i])
 	}
-	return "isonomia df"
+	return "isonomia run --entrypoint sh " + e.nameToEnter(users[i])
 }
 
 func (e *problemChecker) containersThatWrite(node string, f ServiceFiles) (all []state.Instance) {

@@ -56,17 +56,18 @@ func (n *Nodes) Drain(ctx context.Context, req api.DrainRequest) (api.Node, erro
 
 // checkRoomToSave refuses to drain a node whose services would stop, and then be unable to save their data for the move.
 func (n *Nodes) checkRoomToSave(ctx context.Context, s *state.State, node state.Node) error {
+	mustSave := false
 	for _, r := range s.Instances.Refs(node.ID + "/") {
-		if node.Down || !r.Managed || r.Replicates || r.OnMirror() || r.Spec.HostPath != "" {
-			continue
-		}
-		if isFull, _ := rpc.On(ctx, callIsDiskKeptFull, n.Cluster.All, node.ID, struct{}{}, n.Agent.IsDiskKeptFull); !isFull { // a silent node may be drained
-			return nil
-		}
-		return &api.Error{Code: api.CodeConflict, Hint: "isonomia status --all shows how to free space.",
-			Message: fmt.Sprintf("node %s was not drained: its disk is full and a program keeps filling it, so its services could not save their data for the move", node.Name)}
+		mustSave = mustSave || r.Managed && !r.Replicates && !r.OnMirror() && r.Spec.HostPath == ""
 	}
-	return nil
+	if node.Down || !mustSave {
+		return nil
+	}
+	if isFull, _ := rpc.On(ctx, callIsDiskKeptFull, n.Cluster.All, node.ID, struct{}{}, n.Agent.IsDiskKeptFull); !isFull { // a silent node may be drained
+		return nil
+	}
+	return &api.Error{Code: api.CodeConflict, Hint: "isonomia status --all shows how to free space.",
+		Message: fmt.Sprintf("node %s was not drained: its disk is full and a program keeps filling it, so its services could not save their data for the move", node.Name)}
 }
 
 // decideDrain returns the node, and the State in which the request is granted. It refuses to drain a node with data of
