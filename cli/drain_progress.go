@@ -74,7 +74,12 @@ func (d *drainProgress) look(ctx context.Context, client *api.Client) (left []st
 // failedMove returns an error if a service has failed on its new node even when it was tried again, which happens only if no other node is left.
 func (d *drainProgress) failedMove(status api.Status) error {
 	for _, i := range status.Instances {
-		if i.Node != d.node && i.Phase == api.PhaseFailed && i.Retried && !i.Obsolete && d.moves[[2]string{status.System, i.Service}] {
+		if i.Node == d.node || i.Phase != api.PhaseFailed || !i.Retried || i.Obsolete {
+			continue
+		}
+		// A repeated drain plans no move, because the move has begun already.
+		isLeaving := func(old api.Instance) bool { return old.Service == i.Service && old.Node == d.node && old.Obsolete }
+		if d.moves[[2]string{status.System, i.Service}] || slices.ContainsFunc(status.Instances, isLeaving) {
 			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s of system %s cannot move to %s: %s", cmp.Or(i.Label, i.Service), status.System, i.Node, i.Reason),
 				Hint: fmt.Sprintf("The move is retried until you mend that. To keep the service on %[1]s: isonomia drain --undo %[1]s", d.node)}
 		}

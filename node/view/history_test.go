@@ -46,3 +46,14 @@ func TestDiffOfATrimmedHistory(t *testing.T) {
 		oldest = false
 	}
 }
+
+// Clients show a continued generation as succeeded.
+func TestFailedMoveIsNotContinued(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Run(modeltest.Service("web", ""))
+	g := state.Generation{System: "default", Number: 7, Intent: 1, Kind: state.KindAdapt, Failure: "web failed on n2"}
+	if e := HistoryEntry(c.S, g); e.Outcome != "failed" || e.Continued {
+		t.Errorf("%+v", e)
+	}
+}

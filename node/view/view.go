@@ -239,7 +239,7 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 		e.Outcome = string(state.RolledBack)
 	}
 	if g.Failure != "" {
-		e.Outcome, e.Why = api.OutcomeFailed, strings.TrimPrefix(g.Why+"; "+g.Failure, "; ")
+		e.Outcome, e.Continued, e.Why = api.OutcomeFailed, false, strings.TrimPrefix(g.Why+"; "+g.Failure, "; ")
 	}
 	if shown := Prepare(s, g.System, e.Why); shown != e.Why { // Why is as it is stored, so that programs read the same history after an upgrade
 		e.ShownWhy = shown
