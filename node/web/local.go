@@ -52,7 +52,12 @@ func (l *Local) Serve(ctx context.Context, files fs.FS, node http.RoundTripper) 
 			}
 			return nil
 		}}
-	return Serve(ctx, l.listener, Site{Files: files, API: proxy, Serves: hostaddr.IsLoopback, HostHint: "Use 127.0.0.1 or localhost.", Admit: l.checkToken}, quiet)
+	forward := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// Otherwise the server closes the request's body when the answer begins, and a transport that has not yet seen its end cuts the answer off.
+		_ = http.NewResponseController(w).EnableFullDuplex() // cannot fail for HTTP/1
+		proxy.ServeHTTP(w, r)
+	})
+	return Serve(ctx, l.listener, Site{Files: files, API: forward, Serves: hostaddr.IsLoopback, HostHint: "Use 127.0.0.1 or localhost.", Admit: l.checkToken}, quiet)
 }
 
 func (l *Local) checkToken(ctx context.Context, token, _ string) (context.Context, error) {

@@ -33,7 +33,7 @@ type answer struct {
 	compressed bool
 }
 
-// serve returns a function that sends a request, "METHOD PATH", with the token and further headers.
+// serve returns a function that sends a request, "METHOD PATH [BODY]", with the token and further headers.
 func serve(t *testing.T, node transport) func(request string, headers ...string) answer {
 	t.Helper()
 	l, err := ListenLocal(0)
@@ -47,8 +47,9 @@ func serve(t *testing.T, node transport) func(request string, headers ...string)
 	})
 	base, token, _ := strings.Cut(l.URL(), "/#token=")
 	return func(request string, headers ...string) answer {
-		method, path, _ := strings.Cut(request, " ")
-		req, _ := http.NewRequestWithContext(t.Context(), method, base+path, nil)
+		method, rest, _ := strings.Cut(request, " ")
+		path, body, _ := strings.Cut(rest, " ")
+		req, _ := http.NewRequestWithContext(t.Context(), method, base+path, strings.NewReader(body))
 		req.Header.Set("Authorization", "Bearer "+token)
 		for _, h := range headers {
 			name, value, _ := strings.Cut(h, ": ")
@@ -117,6 +118,21 @@ func TestStreamsAreNotBuffered(t *testing.T) {
 	_, _ = io.WriteString(node, "{}\n")
 	if line, err := bufio.NewReader(got.body).ReadString('\n'); line != "{}\n" || !got.compressed {
 		t.Errorf("%q, %v, %+v", line, err, got)
+	}
+}
+
+// A transport reads the end of a request's body concurrently with the answer, and closes its connection if that fails.
+func TestRequestStaysReadableOnceTheAnswerHasBegun(t *testing.T) {
+	t.Parallel()
+	lines, node := io.Pipe()
+	defer node.Close()
+	forwarded := make(chan io.Reader, 1)
+	serve(t, func(r *http.Request) (*http.Response, error) {
+		forwarded <- r.Body
+		return &http.Response{StatusCode: http.StatusOK, ContentLength: -1, Body: lines}, nil
+	})("POST /v1/sequence {}")
+	if body, err := io.ReadAll(<-forwarded); string(body) != "{}" || err != nil {
+		t.Errorf("the node got %q, %v", body, err)
 	}
 }
 
