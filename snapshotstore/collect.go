@@ -1,7 +1,6 @@
 package snapshotstore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,22 +62,19 @@ type collect struct {
 // run makes a plan and executes it, one pack after the other. Dead objects leave the index, the others are copied and
 // synced, then the pack is removed. A crash in between leaves two copies, of which a later Collect removes one.
 //
-// Packs with nothing to copy go first, because the disk may be full.
+// Packs with nothing to copy go first, because the disk may be full. Even sealing the open pack needs space.
 func (c *collect) run() error {
-	plan := c.plan()
+	plan, err := c.removeDeadPacks(c.plan())
+	if err != nil {
+		return err
+	}
 	if err := c.packs.sealForCollect(plan); err != nil {
 		return err
 	}
 	defer c.drop()
-	hasSurvivors := map[uint32]int{} // 0 or 1
-	for _, num := range plan {
-		survivors, err := c.takeDead(num)
-		if err != nil {
-			return err
-		}
-		hasSurvivors[num] = min(survivors, 1)
+	if plan, err = c.removeDeadPacks(plan); err != nil {
+		return err
 	}
-	slices.SortStableFunc(plan, func(a, b uint32) int { return cmp.Compare(hasSurvivors[a], hasSurvivors[b]) })
 	for _, num := range plan {
 		if err := c.copyAll(c.packs.index.inPack(num)); err != nil {
 			return err
@@ -95,6 +91,25 @@ func (c *collect) run() error {
 		return err
 	}
 	return c.packs.forgetAside(c.live)
+}
+
+// removeDeadPacks removes the packs in which no object is kept, except the open one, and returns the others.
+func (c *collect) removeDeadPacks(plan []uint32) (rest []uint32, _ error) {
+	for _, num := range plan {
+		if c.packs.isAppendedTo(num) {
+			rest = append(rest, num)
+			continue
+		}
+		switch survivors, err := c.takeDead(num); {
+		case err != nil:
+			return nil, err
+		case survivors > 0:
+			rest = append(rest, num)
+		default:
+			c.emptied = append(c.emptied, num)
+		}
+	}
+	return rest, c.removeEmptied()
 }
 
 // plan returns the packs that are to be removed or written anew, oldest first.
@@ -138,6 +153,12 @@ func (c *collect) dead(yield func(indexed) bool) {
 			}
 		}
 	}
+}
+
+func (ps *packs) isAppendedTo(num uint32) bool {
+	ps.w.mu.Lock()
+	defer ps.w.mu.Unlock()
+	return ps.w.cur != nil && ps.w.cur.num == num
 }
 
 // sealForCollect ends the open pack if it is in the plan.

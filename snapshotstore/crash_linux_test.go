@@ -312,6 +312,27 @@ func fills(t *testing.T, s *Store, root ID, dest, limit, want string) {
 	}
 }
 
+func TestCollectWhenTheOpenPackCannotBeSealed(t *testing.T) {
+	t.Parallel()
+	mnt := testkit.MountTmpfs(t, t.TempDir(), "size=6m")
+	s := openStore(t, filepath.Join(mnt, "store"), Options{Grace: -1, packTarget: 1 << 20})
+	putTree(t, s, files(t, map[string]string{"old": noise(1, 3<<20)}))
+	many := map[string]string{} // their index does not fit into the last block of the open pack
+	for i := range 400 {
+		many[fmt.Sprint(i)] = fmt.Sprint(i)
+	}
+	putTree(t, s, files(t, many))
+	kept := putTree(t, s, files(t, map[string]string{"new": "kept"})).Root
+	if err := os.WriteFile(filepath.Join(mnt, "filler"), make([]byte, 6<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("fill: %v", err)
+	}
+	if _, freed, err := s.Collect(ctxb, []ID{kept}); err != nil || freed < 3<<20 {
+		t.Fatalf("freed %d bytes: %v", freed, err)
+	}
+	mustHave(t, s, kept, true)
+	noProblems(t, s)
+}
+
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	mnt := testkit.MountTmpfs(t, t.TempDir(), "size=6m,nr_inodes=300")

@@ -195,7 +195,7 @@ func (d *randomDriver) typeCommands(step randomops.Step, mustSucceed bool) (outc
 		switch {
 		case r.Err != nil:
 			err = fmt.Errorf("%s did not end by itself: %w", line, r.Err)
-		case r.Code != 0 && mustSucceed:
+		case r.Code != 0 && mustSucceed && !d.lacksRoomToCopyAPack(c, r):
 			err = fmt.Errorf("%s failed, and had no reason to", line)
 		case r.Code == 0 && d.model.MustFail(c):
 			err = fmt.Errorf("%s succeeded without the disk", line)
@@ -207,6 +207,11 @@ func (d *randomDriver) typeCommands(step randomops.Step, mustSucceed bool) (outc
 		}
 	}
 	return outcomes, err
+}
+
+// lacksRoomToCopyAPack reports the one refusal of gc that a full disk excuses: the unused objects share a pack file with used ones.
+func (d *randomDriver) lacksRoomToCopyAPack(c randomops.Command, r Result) bool {
+	return d.diskIsFull && c.Verb == randomops.GC && strings.Contains(r.Stderr, "the store needs a little space to shrink")
 }
 
 func (d *randomDriver) words(c randomops.Command, mustSucceed bool) []string {
