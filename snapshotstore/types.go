@@ -26,6 +26,16 @@ var ErrTar = archive.ErrTar
 // ParseID reads what ID.String returns.
 func ParseID(s string) (ID, error) { return tree.ParseID(s) }
 
+// ValidIDs parses the texts that are ids. It leaves out the others, which name nothing in a store.
+func ValidIDs(texts []string) (ids []ID) {
+	for _, text := range texts {
+		if id, err := ParseID(text); err == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // TreeInfo describes a whole tree.
 type TreeInfo struct {
 	Root ID

@@ -258,15 +258,6 @@ func sweepMarkers(dir string) error {
 	return nil
 }
 
-func parseIDs(trees []string) (ids []snapshotstore.ID) {
-	for _, tree := range trees {
-		if id, err := snapshotstore.ParseID(tree); err == nil { // what is no id names nothing in the store
-			ids = append(ids, id)
-		}
-	}
-	return ids
-}
-
 // collectObjects removes the objects of trees that nothing has referred to for the grace time. The store itself spares what was
 // put or asked for in that time. Looking at all objects is not free, so it is done when the references changed, and once an hour.
 func (c *collector) collectObjects(ctx context.Context, s *state.State) error {
@@ -277,7 +268,7 @@ func (c *collector) collectObjects(ctx context.Context, s *state.State) error {
 	if slices.Equal(keep, c.kept) && c.now().Sub(c.last) < collectLate {
 		return nil
 	}
-	removed, bytes, err := c.cfg.Objects.Collect(ctx, parseIDs(keep))
+	removed, bytes, err := c.cfg.Objects.Collect(ctx, snapshotstore.ValidIDs(keep))
 	if err != nil {
 		return err
 	}

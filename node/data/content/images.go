@@ -42,13 +42,13 @@ func (c *Store) ImageConfig(ctx context.Context, pkg string) (image.Config, erro
 // FindLayers returns the wanted image layers that are complete in this node's store, either under their own tree id or inside one of pkgs.
 func (c *Store) FindLayers(ctx context.Context, pkgs []string, wanted []api.ImageLayer) (found []api.ImageLayer) {
 	var images []fs.FS
-	for _, id := range parseIDs(pkgs) {
+	for _, id := range snapshotstore.ValidIDs(pkgs) {
 		if files, err := c.cfg.Objects.PackageFS(ctx, id); err == nil {
 			images = append(images, files)
 		}
 	}
 	for _, l := range wanted {
-		trees := parseIDs([]string{l.Tree})
+		trees := snapshotstore.ValidIDs([]string{l.Tree})
 		for _, files := range images {
 			if id, err := layer.Find(files, l.Digest); err == nil && !slices.Contains(trees, id) {
 				trees = append(trees, id)

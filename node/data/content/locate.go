@@ -46,7 +46,7 @@ func findTreesMissingFromAll(ctx context.Context, sources []snapshotstore.Source
 }
 
 func treesWithRootAtSource(ctx context.Context, from snapshotstore.Source, trees []string) (has []string, _ error) {
-	frames, err := from.Objects(ctx, parseIDs(trees))
+	frames, err := from.Objects(ctx, snapshotstore.ValidIDs(trees))
 	if err != nil {
 		return nil, err
 	}

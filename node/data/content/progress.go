@@ -86,7 +86,7 @@ func (c *Store) keepAvailableForFetch(ctx context.Context, node string, trees []
 		}
 		c.permits.ask(node, trees)
 		c.uploads.pinTrees(trees, time.Now())
-		for _, id := range parseIDs(trees) {
+		for _, id := range snapshotstore.ValidIDs(trees) {
 			_, _ = c.cfg.Objects.HasTree(ctx, id) // looking objects up protects them from garbage collection
 		}
 		if now, err := c.TransfersTo(ctx, node); err == nil && !slices.Equal(now, before) {

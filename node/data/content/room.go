@@ -284,7 +284,7 @@ func (c *Store) freeUnneededObjects(ctx context.Context, givenUp map[string]bool
 			return snapshotstore.Retained{}, err
 		}
 		keep := treesToRetain(s, c.cfg.Node, givenUp)
-		keep.Trees, keep.Since = append(keep.Trees, parseIDs(pinned)...), since
+		keep.Trees, keep.Since = append(keep.Trees, snapshotstore.ValidIDs(pinned)...), since
 		return keep, nil
 	})
 }
@@ -306,5 +306,5 @@ func treesToRetain(s *state.State, node string, givenUp map[string]bool) snapsho
 			outlines = append(outlines, snap.ID)
 		}
 	}
-	return snapshotstore.Retained{Trees: parseIDs(slices.Collect(maps.Keys(whole))), Outlines: parseIDs(outlines), GivenUp: parseIDs(going)}
+	return snapshotstore.Retained{Trees: snapshotstore.ValidIDs(slices.Collect(maps.Keys(whole))), Outlines: snapshotstore.ValidIDs(outlines), GivenUp: snapshotstore.ValidIDs(going)}
 }

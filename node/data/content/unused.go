@@ -72,7 +72,7 @@ func (c *Store) removeUnusedUnpackedPackages(ctx context.Context, s *state.State
 		services[inst.Spec.Package] = inst.Service
 	}
 	var layers freedLayerCounter
-	for _, id := range parseIDs(pkgs) {
+	for _, id := range snapshotstore.ValidIDs(pkgs) {
 		pkg := id.String()
 		if running[pkg] {
 			continue
@@ -112,7 +112,7 @@ func dirSize(dir string) (size int64) {
 // again if no node has that.
 func (c *Store) removeUnusedStoredPackages(ctx context.Context, s *state.State, pinned []string, since snapshotstore.Moment, dryRun bool) ([]api.UnusedPackage, error) {
 	keep := slices.AppendSeq(pinned, maps.Keys(needed(s)))
-	unused, err := c.cfg.Objects.CollectPackages(ctx, parseIDs(keep), since, dryRun)
+	unused, err := c.cfg.Objects.CollectPackages(ctx, snapshotstore.ValidIDs(keep), since, dryRun)
 	built := buildOutputs(s)
 	var found []api.UnusedPackage
 	for _, u := range unused {

@@ -91,9 +91,9 @@ func (n *Observer) measureSnapshots(ctx context.Context) (all []health.ServiceFi
 	}
 	var roots [][]snapshotstore.ID
 	for _, g := range groups {
-		roots = append(roots, treeIDs(g.Trees))
+		roots = append(roots, snapshotstore.ValidIDs(g.Trees))
 	}
-	sizes, err := n.Store.BytesBeyond(ctx, treeIDs(kept), roots)
+	sizes, err := n.Store.BytesBeyond(ctx, snapshotstore.ValidIDs(kept), roots)
 	if err != nil {
 		n.Log.Debug("cannot measure the snapshots on the full disk", "err", err)
 		return nil
@@ -103,13 +103,4 @@ func (n *Observer) measureSnapshots(ctx context.Context) (all []health.ServiceFi
 		all = append(all, g.ServiceFiles)
 	}
 	return all
-}
-
-func treeIDs(trees []string) (ids []snapshotstore.ID) {
-	for _, tree := range trees {
-		if id, err := snapshotstore.ParseID(tree); err == nil { // what is no id takes no space in the store
-			ids = append(ids, id)
-		}
-	}
-	return ids
 }
