@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/isonomia-mesh/isonomia/activate/net/handoff"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -39,6 +41,15 @@ func awaitProxies(t *testing.T, n *Node, want int) (pids []string) {
 		return err
 	})
 	return pids
+}
+
+// repeatUntilDone returns the first error of try, or nil once ctx has ended.
+func repeatUntilDone(ctx context.Context, try func() error) (err error) {
+	for err == nil && ctx.Err() == nil {
+		err = try()
+		wait.For(ctx, 5*time.Millisecond)
+	}
+	return err
 }
 
 func listenOn(t *testing.T, n *Node, address string) (l net.Listener) {
@@ -128,32 +139,32 @@ func TestProxyOutlivesAgents_Long(t *testing.T) {
 		return r.Body.Close()
 	}
 	must("before the upgrade", askOpen())
+	// The service closes a connection that has been idle for 30 s, and an upgrade on a busy machine can take longer.
+	inUse, stopAsking := context.WithCancel(t.Context())
+	defer stopAsking()
+	var asking errgroup.Group
+	asking.Go(func() error { return repeatUntilDone(inUse, askOpen) })
 	program := filepath.Join(t.TempDir(), "copy") // to a keeper, any other file is another release
 	must("copying the program", exec.Command("cp", Build(t), program).Run())
 	later := c.AddProgram(program, "isonomia-later")
 	upgrading, upgraded := context.WithCancel(t.Context())
 	defer upgraded()
-	failure := make(chan error, 1)
-	go func() {
-		var err error
-		for err == nil && upgrading.Err() == nil {
-			err = call(db)
-			wait.For(upgrading, 5*time.Millisecond)
-		}
-		failure <- err
-	}()
+	var calling errgroup.Group
+	calling.Go(func() error { return repeatUntilDone(upgrading, func() error { return call(db) }) })
 	near.Launch(WithProgram(later))
 	far.Start(WithProgram(later))
 	for _, n := range c.Nodes() {
 		awaitProxies(t, n, 2)
 	}
+	stopAsking()
+	must("on the open connection during the upgrade", asking.Wait())
 	must("while the old proxies drain", askOpen())
 	open.Close()
 	for _, n := range c.Nodes() {
 		awaitProxies(t, n, 1)
 	}
 	upgraded()
-	must("during the upgrade", <-failure)
+	must("during the upgrade", calling.Wait())
 
 	c.AwaitSettled(smokeTimeout, 1)
 	awaitJournals(t, c)

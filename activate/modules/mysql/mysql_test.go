@@ -366,21 +366,22 @@ func remnant(t *testing.T, d *daemon) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The load lasts longer than the session waits, and its tables are there by then.
-	if err := os.WriteFile(path, append(b, "SELECT SLEEP(4);\n"...), 0o600); err != nil {
+	// The session holds a lock for as long as it lives. The load adds the row that the session could write by then.
+	late := "INSERT INTO `re \"cords` (name) SELECT 'late' FROM DUAL WHERE IS_USED_LOCK('remnant') IS NOT NULL;\n"
+	if err := os.WriteFile(path, append(b, late...), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	p.Facts["rows"] += " " // not what there is
 	if _, err := s.ask(t.Context(), "CREATE DATABASE `remnant.new`;"); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error)
+	ended := make(chan error, 1)
 	go func() {
-		ended <- s.run(t.Context(), "remnant.new", strings.NewReader("SELECT SLEEP(2);\nINSERT INTO `re \"cords` (name) VALUES ('late');\n"))
+		ended <- s.run(t.Context(), "remnant.new", strings.NewReader("SELECT GET_LOCK('remnant', 0);\nSELECT SLEEP(987);\n"))
 	}()
-	d.awaitStatement(t, "SELECT SLEEP(2)")
+	d.awaitStatement(t, "SELECT SLEEP(987)")
 	if err := m.Load(t.Context(), in, p); err == nil || !strings.Contains(err.Error(), "rows: 1, not 1 ") || strings.Contains(err.Error(), "rows.") {
-		t.Errorf("loaded with what the session wrote: %v", err)
+		t.Fatalf("loaded with what the session wrote: %v", err)
 	}
 	if err := <-ended; err == nil {
 		t.Error("the session of the load that was cut off went on to its end")
