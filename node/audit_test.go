@@ -56,7 +56,9 @@ func TestFailedRestoreIsNoGoodNews(t *testing.T) {
 		t.Fatalf("after a drill: %+v, %+v", got, got.Survival)
 	}
 
-	testkit.Check(t, os.RemoveAll(filepath.Join(remote, "packs")))
+	// The node also writes to the remote in the background, which would make a deletion file by file fail.
+	moveAway := func(dir string) { testkit.Check(t, os.Rename(dir, filepath.Join(t.TempDir(), "gone"))) }
+	moveAway(filepath.Join(remote, "packs"))
 	n.ask("POST /v1/drills", `{"service": "db"}`)
 	if got := status(); got.LastProven != nil || got.LastOffsite != nil || got.FailedDrill == nil || got.Survival.Survives {
 		t.Errorf("without the packs: %+v, %+v", got, got.Survival)
@@ -68,7 +70,7 @@ func TestFailedRestoreIsNoGoodNews(t *testing.T) {
 	if cost := overview.Systems[0].FailureCost; !strings.Contains(cost.Message, "only copy") {
 		t.Errorf("the cost of a failure counts on the backup: %s", cost.Message)
 	}
-	testkit.Check(t, os.RemoveAll(remote))
+	moveAway(remote)
 	n.ask("POST /v1/backup/run", `{}`)
 	n.awaitAudit(api.EventQuery{Tail: -1}, "backup run: done", "drill db: done", "drill db: failed: remote far: ", "backup run: failed: remote far: ")
 

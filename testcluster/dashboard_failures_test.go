@@ -17,7 +17,7 @@ func TestDashboardShowsFailures_Long(t *testing.T) {
 	drillRemote(t, n)
 	deployed(t, cli(t, n, "drill", "notes"))
 	b.verbs = map[string]func() string{"lose-packs": func() string {
-		if err := os.RemoveAll(filepath.Join(c.bin, "far", "packs")); err != nil {
+		if err := os.Rename(filepath.Join(c.bin, "far", "packs"), filepath.Join(c.bin, "lost-packs")); err != nil { // at once, because the node may be writing there
 			return err.Error()
 		}
 		return n.CLI(t.Context(), "drill", "notes").Stderr + n.CLI(t.Context(), "backup", "status").Stdout
