@@ -15,10 +15,10 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/ulikunitz/xz"
-	"github.com/zclconf/go-cty/cty"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/config/written"
 	"github.com/isonomia-mesh/isonomia/model/ids"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -169,12 +169,12 @@ func FuzzConvert(f *testing.F) {
 }
 
 func FuzzQuote(f *testing.F) {
-	for _, seed := range []string{"${a}", "$${a}", "$$${a}", "%%{if}", "%${", "$%{", "a$", `\"${~`, "$\"", "$\\", "%\n\r\x00\u202e", "${${"} {
+	for _, seed := range []string{"${a}", "$${a}", "$$${a}", "%%{if}", "%${", "$%{", "a$", `\"${~`, "$\"", "$\\", "%\n\r\x00\u202e", "${${", "e\u0341", "@{U+0041}"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		e, diags := hclsyntax.ParseExpression([]byte(hcltext.Quote(text)), "", hcl.InitialPos)
-		if v, _ := e.Value(nil); diags.HasErrors() || utf8.ValidString(text) && !v.RawEquals(cty.StringVal(text)) {
+		if v, _ := e.Value(nil); diags.HasErrors() || utf8.ValidString(text) && written.RestoreCharacters(v.AsString()) != text {
 			t.Errorf("%q is written as %s and read as %#v: %v", text, hcltext.Quote(text), v, diags)
 		}
 	})
