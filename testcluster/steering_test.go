@@ -186,6 +186,9 @@ func TestRecordsFollowTheNodes_Long(t *testing.T) {
 	if records := knot.Records(steeredHost); time.Since(began) < ttl || len(records) != 2 {
 		t.Errorf("it has left after %v, with the records %q", time.Since(began), records)
 	}
+	if code := leaving.AwaitExit(smokeTimeout); code != 0 {
+		t.Errorf("its agent ended with %d", code)
+	}
 }
 
 // TestFloatingAddresses_Long takes the holder's agent, its cable and its power. A stranger has one of the addresses at first.
