@@ -210,9 +210,6 @@ func Event(s *state.State, c state.Command) api.Event {
 		changes, _ := plan.ChangesOf(s, g)
 		return api.Event{Kind: c.Kind, System: c.System, Services: diff.ServicesOf(changes), Message: c.Why}
 	case state.Finish:
-		if g, _ := s.Generation(c.System, c.Generation); c.Outcome == state.Settled && g.Failure != "" {
-			return api.Event{Kind: "generation-failed", System: c.System, Message: fmt.Sprintf("generation %d: %s", c.Generation, g.Failure)}
-		}
 		return api.Event{Kind: string(c.Outcome), System: c.System, Message: strings.TrimSuffix(fmt.Sprintf("generation %d: %s", c.Generation, c.Reason), ": ")}
 	}
 	return api.Event{}

@@ -214,14 +214,3 @@ func TestDowntimes(t *testing.T) {
 		}
 	}
 }
-
-func TestGenerationWithAFailureEmitsNoSuccess(t *testing.T) {
-	t.Parallel()
-	for failure, want := range map[string]string{"": "settled generation 2", "job report failed": "generation-failed generation 2: job report failed"} {
-		s := &state.State{}
-		s.Gens = s.Gens.Set(state.SystemKey("shop", 2), state.Generation{System: "shop", Number: 2, Failure: failure})
-		if e := Event(s, state.Finish{System: "shop", Generation: 2, Outcome: state.Settled}); e.Kind+" "+e.Message != want {
-			t.Errorf("got %s %s, want %s", e.Kind, e.Message, want)
-		}
-	}
-}
