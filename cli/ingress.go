@@ -115,6 +115,9 @@ func renderIngress(in api.Ingress, p painter, width int) string {
 		addIngressPathRows(&paths, path, p)
 	}
 	about := fmt.Sprintf("  System %s, served by %s.\n", oneLine(in.System), oneLine(cmp.Or(strings.Join(serving, ", "), "no node")))
+	if in.ApproveHosts != "" {
+		about += fmt.Sprintf("  Hosts approved by %s: %d. To list them: isonomia certificates\n", oneLine(in.ApproveHosts), in.ApprovedHosts)
+	}
 	return hosts.render(width) + about + renderFloatingAndDNS(in) + paths.render(width) + renderWarnings(warnings, p, width)
 }
 

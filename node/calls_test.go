@@ -35,6 +35,7 @@ func tryCallsAsWorker(ctx context.Context, t *testing.T, worker, manager *testNo
 		"/certificate-keys": {answered, `["shop.test"]`}, // for the hosts that it serves
 		"/objects":          {answered, ""},              // without any; see hostile.objects
 		"/deltas":           {failed, ""},
+		"/approved-host":    {failed, `{"system":"default","host":"a.test"}`}, // it serves no ingress with approve_hosts
 		"/tail":             {failed, ""},
 		"/raft/forward":     {failed, ""},        // see hostile.commands
 		"/lease":            {failed, "999"},     // not its epoch

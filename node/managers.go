@@ -88,7 +88,7 @@ func (n *Node) managerLoops() []func(context.Context) error {
 	asLeader := func(lead func(ctx context.Context, term uint64)) func(context.Context) error {
 		return func(ctx context.Context) error { n.fsm.Lead(ctx, lead); return nil }
 	}
-	return []func(context.Context) error{n.meter.Run, n.observer.PollVoterPressure, n.alerts.Run, n.certificates.Run, n.visitors.Report, n.steering.Hold,
+	return []func(context.Context) error{n.meter.Run, n.observer.PollVoterPressure, n.alerts.Run, n.certificates.Run, n.certificates.RelayApprovals, n.visitors.Report, n.steering.Hold,
 		asLeader(n.steering.LeadRecords), asLeader(n.steering.LeadAddresses), asLeader(n.visitors.LeadKnocks), asLeader(n.visitors.LeadVisits),
 		asLeader(n.certificates.Lead), asLeader(n.visitors.Lead), asLeader(n.drills.Lead), asLeader(n.backups.Lead)}
 }
@@ -155,6 +155,13 @@ func (n *Node) newCertificates() *certificates.Manager {
 		Listens: func(ctx context.Context) bool { return n.network.Status(ctx).HTTP != 0 },
 		AskInstall: func(ctx context.Context, node string, index uint64) error {
 			_, err := rpc.Ask(ctx, certificates.CallChallenges, n.peers, node, index)
+			return err
+		},
+		ReadApprovals: proxy.Home(n.cfg.Dir).ReadApprovals,
+		AskApprove: func(ctx context.Context, a routing.Approval) error {
+			_, err := rpc.OnLeader(ctx, certificates.CallApprove, n.cluster.All, a, func(ctx context.Context, a routing.Approval) (struct{}, error) {
+				return struct{}{}, n.certificates.Approve(ctx, n.id.ID, a)
+			})
 			return err
 		},
 		AskKeys: func(ctx context.Context, node string, hosts []string) (map[string]routing.Certificate, error) {

@@ -8,11 +8,12 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/acmetest"
 )
 
 // useACME runs a CA on the bridge, and has the cluster order from it. The hosts get the addresses of all nodes.
-func useACME(t *testing.T, c *Cluster, hosts ...string) *acmetest.CA {
+func useACME(t testing.TB, c *Cluster, hosts ...string) *acmetest.CA {
 	t.Helper()
 	onBridge := func(f func() error) error { return inside(c.network.sw.pid, []space{spaceNet}, f) }
 	ca := acmetest.Start(t, acmetest.Config{Host: ObserverHost, Inside: onBridge,
@@ -28,7 +29,7 @@ func useACME(t *testing.T, c *Cluster, hosts ...string) *acmetest.CA {
 		ca.SetHost(host, addresses...)
 	}
 	root := filepath.Join(t.TempDir(), "root.pem")
-	succeeded(t, os.WriteFile(root, []byte(ca.DirectoryRoot), 0o600))
-	succeeded(t, c.Node(0).CLI(t.Context(), "certificates", "settings", "--directory", ca.Directory, "--ca-file", root, "--resolver", ca.Resolver).Failure())
+	testkit.Check(t, os.WriteFile(root, []byte(ca.DirectoryRoot), 0o600))
+	testkit.Check(t, c.Node(0).CLI(t.Context(), "certificates", "settings", "--directory", ca.Directory, "--ca-file", root, "--resolver", ca.Resolver).Failure())
 	return ca
 }

@@ -26,6 +26,8 @@ type CertificateNeed struct {
 	Source  state.CertificateSource
 	Origin  string // identifies the issuer, as in state.IssuedCertificate
 	Inputs  string // digest of the settings and secrets that an order depends on, as in state.CertificateFailure
+	// Approved says that Ingress does not name the host, but that its application has approved the host.
+	Approved bool
 }
 
 // ByHTTP reports whether the CA validates the host name by connecting to it, rather than through DNS.
@@ -38,7 +40,7 @@ func (n CertificateNeed) ByHTTP() bool {
 func CertificateNeeds(s *state.State) map[string]CertificateNeed {
 	needs := map[string]CertificateNeed{}
 	for name, sys := range s.Systems.Refs("") {
-		for _, need := range certificateNeedsOfIngresses(s, name, sys.AllIngresses()) {
+		for _, need := range append(certificateNeedsOfApprovedHosts(s, name), certificateNeedsOfIngresses(s, name, sys.AllIngresses())...) {
 			if inForce, twice := needs[need.Host]; twice { // The host's current ingress chooses the certificate, but the nodes of its pending ingress already get the private key.
 				coming := need.Ingress.Nodes
 				if need = inForce; len(coming) == 0 {
@@ -54,26 +56,37 @@ func CertificateNeeds(s *state.State) map[string]CertificateNeed {
 }
 
 func certificateNeedsOfIngresses(s *state.State, system string, ingresses []state.Ingress) (needs []CertificateNeed) {
-	issuers := s.Cluster.Issuers
-	directory := cmp.Or(issuers.Settings.Directory, LetsEncrypt)
 	for _, in := range ingresses {
-		secrets := digestTLSSecretVersions(s, system, in.TLS)
-		for _, host := range in.Hosts {
-			n := CertificateNeed{Host: host, System: system, Ingress: in, Source: state.FromACME, Origin: directory}
-			switch {
-			case in.TLS.Mode == state.TLSOff:
-				continue
-			case in.TLS.Mode == state.TLSOwn:
-				n.Source, n.Origin = state.FromSecrets, secrets
-			case in.TLS.Mode == state.TLSLocal || !canCAIssueFor(directory, host):
-				n.Source, n.Origin = state.FromLocalCA, LocalOrigin(issuers.Local)
-			}
-			n.Inputs = shortDigest(n.Source, issuers.Settings.Revision, secrets, in.TLS, in.Nodes)
-			if by, byDNS := in.Challenger(); byDNS && in.TLS.DNSHook == "" {
-				n.Inputs = shortDigest(n.Inputs, ProviderInputs(s, system, by))
-			}
-			needs = append(needs, n)
+		needs = append(needs, certificateNeedsOfHosts(s, system, in, in.Hosts)...)
+	}
+	return needs
+}
+
+func certificateNeedsOfHosts(s *state.State, system string, in state.Ingress, hosts []string) []CertificateNeed {
+	if in.TLS.Mode == state.TLSOff {
+		return nil
+	}
+	issuers, secrets := s.Cluster.Issuers, digestTLSSecretVersions(s, system, in.TLS)
+	directory := cmp.Or(issuers.Settings.Directory, LetsEncrypt)
+	from := func(source state.CertificateSource, origin string) CertificateNeed {
+		n := CertificateNeed{System: system, Ingress: in, Source: source, Origin: origin, Inputs: shortDigest(source, issuers.Settings.Revision, secrets, in.TLS, in.Nodes)}
+		if by, byDNS := in.Challenger(); byDNS && in.TLS.DNSHook == "" {
+			n.Inputs = shortDigest(n.Inputs, ProviderInputs(s, system, by))
 		}
+		return n
+	}
+	own, local, ordered := from(state.FromSecrets, secrets), from(state.FromLocalCA, LocalOrigin(issuers.Local)), from(state.FromACME, directory)
+	needs := make([]CertificateNeed, len(hosts))
+	for i, host := range hosts {
+		switch {
+		case in.TLS.Mode == state.TLSOwn:
+			needs[i] = own
+		case in.TLS.Mode == state.TLSLocal || !canCAIssueFor(directory, host):
+			needs[i] = local
+		default:
+			needs[i] = ordered
+		}
+		needs[i].Host = host
 	}
 	return needs
 }

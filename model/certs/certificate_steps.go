@@ -70,7 +70,11 @@ func (k CertificateCase) Next() (step CertificateStep, wake time.Time) {
 	case !needed && reached(c.Unused.Add(unusedCertificateRetention)):
 		return CertificateDrop, time.Time{}
 	case !needed:
-	case k.Need.ByHTTP() && reached(k.DNSChecked.Add(k.dnsCheckInterval(reached(attempt)))):
+	case k.Need.Approved && reached(k.abandonedAt()):
+		return CertificateDrop, time.Time{}
+	case k.Need.Approved && k.Need.ByHTTP() && reached(c.Approved) && k.isApprovalValid() && k.needsNewCertificate() && k.DNSChecked.Before(c.Approved):
+		return CertificateCheckDNS, time.Time{}
+	case !k.Need.Approved && k.Need.ByHTTP() && reached(k.DNSChecked.Add(k.dnsCheckInterval(reached(attempt)))):
 		return CertificateCheckDNS, time.Time{}
 	case reached(attempt):
 		return CertificateObtain, time.Time{}
@@ -111,7 +115,7 @@ func RootIsDue(notBefore, notAfter, now time.Time) bool {
 	return ClockWasAhead(notBefore, now) || now.AddDate(noticeYears, 0, 0).After(notAfter)
 }
 
-// NextAttempt returns when to order a new certificate. The zero time means that a user must act first.
+// NextAttempt returns when to order a new certificate. The zero time means that a user must act first, or that an approved host needs a visit.
 func (k CertificateCase) NextAttempt() time.Time {
 	c := k.Have
 	if !k.needsNewCertificate() {
@@ -123,6 +127,8 @@ func (k CertificateCase) NextAttempt() time.Time {
 	}
 	switch {
 	case c.Requested:
+	case k.Need.Approved && (!k.isApprovalValid() || c.DNS.Wrong()): // anybody can visit a host that points elsewhere, and failed orders use up the CA's quota
+		return time.Time{}
 	case c.Failure.Count > 0 && c.Failure.RetryAt.IsZero():
 		return time.Time{}
 	case c.DNS.Wrong() && c.Order.Account == "":
@@ -153,6 +159,11 @@ func (k CertificateCase) Tidied() state.Certificate {
 		c.Issued = state.IssuedCertificate{}
 	}
 	c.Host, c.System, c.Unused = k.Need.Host, k.Need.System, time.Time{}
+	if !k.Need.Approved {
+		c.Approved = time.Time{}
+	} else if k.KeyLost { // Only the leader notices a lost key, and the other nodes must know that the host needs an approval.
+		c.Issued.RenewAt = c.Issued.At
+	}
 	if binding := c.Failure.Origin == k.Need.Origin && c.Failure.RetryAfter.After(k.Now); c.Failure.Inputs != k.Need.Inputs && !binding {
 		c.Failure = state.CertificateFailure{}
 	}

@@ -69,6 +69,7 @@ func (p *parser) readIngress(b block, hosts map[string]hcl.Range) state.Ingress 
 	}
 	r.rejectEmptyList(c.has("nodes"), in.Nodes, "List at least one node, or remove nodes to serve the ingress on all nodes.")
 	slices.Sort(in.Nodes)
+	in.ApproveHosts = p.readApprovalPath(c.has("approve_hosts"), in)
 	if in.ProxyProtocol && len(in.TrustedProxies) == 0 {
 		p.rep.fail(c.has("proxy_protocol").nameAt, `Add the load balancer's addresses: trusted_proxies = ["10.0.0.0/24"].`, "proxy_protocol needs trusted_proxies")
 	}
@@ -81,6 +82,34 @@ func (p *parser) readIngress(b block, hosts map[string]hcl.Range) state.Ingress 
 		}
 	}
 	return in
+}
+
+// readApprovalPath reads approve_hosts. The empty string turns it off, so that a variable can.
+func (p *parser) readApprovalPath(a *attribute, in state.Ingress) string {
+	const maxBytes = 1024
+	text, _ := p.read.stringOf(a, "/domains/check")
+	if text == "" {
+		return ""
+	}
+	server, ok := parseServerURL("http://service" + text)
+	asked, _, _ := strings.Cut(text, "?")
+	i := slices.IndexFunc(in.Paths, func(path state.IngressPath) bool { return ingressPathMatches(path, asked) })
+	switch at := a.expr.Range(); {
+	case !ok || !strings.HasPrefix(text, "/") || len(text) > maxBytes || strings.Contains(asked, "//") || strings.Contains(asked+"/", "/../"):
+		p.rep.fail(at, `Write a path of the service, such as "/domains/check".`, "approve_hosts must be a path, and %.100q is none", text)
+	case strings.Contains(text, "?domain=") || strings.Contains(text, "&domain="):
+		p.rep.fail(at, "Remove the parameter domain.", "the ingress itself adds domain=HOST to the path in approve_hosts")
+	case p.rep.list.HasErrors(): // the hosts and paths may be incomplete
+	case i < 0 || len(in.Paths[i].Backends) == 0 || in.Paths[i].Files != nil:
+		p.rep.fail(at, "Choose a path that this ingress passes to a service.", "the path %s in approve_hosts leads to no service", asked)
+	case in.TLS.Mode != state.TLSAuto && in.TLS.Mode != state.TLSLocal:
+		p.rep.fail(at, `Set tls to "auto" or "local".`, "approve_hosts gets a certificate for each host, which is impossible if tls is %q", in.TLS.Mode)
+	case state.ExactHost(in.Hosts) == "":
+		p.rep.fail(at, "Add a host that is no wildcard.", "approve_hosts needs an exact host of the ingress, under which the service is asked")
+	case slices.ContainsFunc(p.model.Ingresses, func(other Ingress) bool { return other.ApproveHosts != "" }):
+		p.rep.fail(at, "Remove one of the two.", "only one ingress can have approve_hosts")
+	}
+	return server.uri
 }
 
 // rejectEmptyList reports an empty list, which could mean either "all" or "none". It is silent after other errors, which may empty the list.

@@ -142,6 +142,12 @@ func TestIngressErrors(t *testing.T) {
 		with(`path "api" {}`):                         "cannot be a path",
 		with(`path "/" {}`):                           "twice",
 
+		with(`approve_hosts = "check"`):                                  "must be a path",
+		with(`approve_hosts = "http://a.org/check"`):                     "must be a path",
+		with(`approve_hosts = "/check?domain=x"`):                        "itself adds",
+		with("approve_hosts = \"/check\"\ntls = \"off\""):                "is impossible",
+		body("approve_hosts = \"/check\"\nredirect = \"https://b.org\""): "leads to no service",
+
 		body(`files = "api"`):                                          "no package",
 		body(`files = "assets/../x"`):                                  "leads out",
 		with(`fallback = "index.html"`):                                "needs files",

@@ -2,6 +2,8 @@ package health
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/certs"
@@ -9,11 +11,28 @@ import (
 )
 
 func (e *problemChecker) checkCertificates() {
+	var failing []certs.CertificateNeed
 	for host, need := range certs.CertificateNeeds(e.s) {
-		if _, examined := e.seen.Systems[need.System]; examined {
+		switch _, examined := e.seen.Systems[need.System]; {
+		case !examined:
+		case !need.Approved:
 			e.checkCertificate(need, e.s.Certificates.At(host))
+		case isFailingWhileVisited(e.s.Certificates.At(host), e.seen.Now):
+			failing = append(failing, need)
 		}
 	}
+	if len(failing) > 0 {
+		first := slices.MinFunc(failing, func(a, b certs.CertificateNeed) int { return strings.Compare(a.Host, b.Host) })
+		failure := e.s.Certificates.At(first.Host).Failure
+		e.addProblem(Problem{Code: CertificateFailing, System: first.System, Subject: "approved hosts", Since: failure.Since, Hint: "isonomia certificates",
+			Message: fmt.Sprintf("no new certificate can be obtained for %d of the approved hosts, such as %s: %s", len(failing), first.Host, failure.Reason)})
+	}
+}
+
+// isFailingWhileVisited selects the approved hosts that are the cluster's problem. It is normal that customers leave, or have wrong DNS records.
+func isFailingWhileVisited(c state.Certificate, now time.Time) bool {
+	const recently = 24 * time.Hour
+	return c.Failure.Count > 0 && !c.DNS.Wrong() && now.Sub(c.Approved) < recently
 }
 
 func (e *problemChecker) checkCertificate(need certs.CertificateNeed, c state.Certificate) {

@@ -125,7 +125,9 @@ func ingressConflicts(s *state.State, system string, model *config.Model, m diff
 	} else if service := model.Service(c.Port.Service); service != nil {
 		at = service.Range
 	}
-	if c.Host != "" {
+	if c.Host == state.AnyHost {
+		hint = fmt.Sprintf("First deploy %s without approve_hosts. For a copy of a system, take approve_hosts from a variable: an empty value turns it off.", c.Owner)
+	} else if c.Host != "" {
 		hint = fmt.Sprintf("First deploy %s without this host name. If several systems share one %s", c.Owner, suggest.InLanguage(m.OfCompose,
 			"Compose file, take the host from a variable.", "model, use hosts = [var.host] and an ingress label without a dot."))
 	}

@@ -107,6 +107,13 @@ func resourcesOfUndeployedSystems(s *state.State) map[string][]external.Use {
 	return uses
 }
 
+// IsHostOfUndeployedSystem reports whether an undeployed system, other than the given one, would serve a host if it were deployed again.
+func IsHostOfUndeployedSystem(s *state.State, host, except string) bool {
+	others := resourcesOfUndeployedSystems(s)
+	delete(others, except)
+	return len(external.OwningSystems(external.Use{Kind: external.UseHost, Name: host}, others)) > 0
+}
+
 // externalResourcesBySystem returns the outside resources of all systems. The instances of earlier generations count too, because their files and databases are
 // still on the nodes.
 func externalResourcesBySystem(s *state.State) map[string][]external.Use {

@@ -30,6 +30,8 @@ type Certificate struct {
 	// Refusals and Issues are the latest times at which the CA refused or issued a certificate, oldest first. CAs rate-limit both.
 	Refusals []time.Time `cbor:"11,keyasint,omitempty"`
 	Issues   []time.Time `cbor:"12,keyasint,omitempty"`
+	// Approved is the last recorded time at which the system's application approved the host. It is zero if an ingress names the host. Since seventhRelease.
+	Approved time.Time `cbor:"13,keyasint,omitzero"`
 }
 
 // IssuedCertificate is a certificate with its key.

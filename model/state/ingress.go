@@ -26,6 +26,8 @@ type Ingress struct {
 	Floating []string `cbor:"9,keyasint,omitempty" json:"floating_addresses,omitempty"`
 	// Hairpin is empty in an ingress that was deployed before fourthRelease, and then counts as off.
 	Hairpin Hairpin `cbor:"10,keyasint,omitempty" json:"hairpin,omitempty"`
+	// ApproveHosts is the path, with any query, at which the ingress asks its service whether to serve a host that no ingress names. Since seventhRelease.
+	ApproveHosts string `cbor:"11,keyasint,omitempty" json:"approve_hosts,omitempty"`
 }
 
 // IngressPath says what happens to the requests below a prefix. It has Backends, an Upstream or a Redirect.

@@ -15,7 +15,9 @@ type IngressConflict struct {
 
 // Describe returns a message for the user that explains the conflict.
 func (c IngressConflict) Describe(s *State) string {
-	if c.Host != "" {
+	if c.Host == AnyHost {
+		return fmt.Sprintf("only one system of a cluster can have approve_hosts, and system %s has it", c.Owner)
+	} else if c.Host != "" {
 		return fmt.Sprintf("host %s belongs to system %s", c.Host, c.Owner)
 	}
 	where := "every node"
@@ -38,7 +40,7 @@ func (s *State) HostOwner(host string) string {
 // FindIngressConflict returns a host name or port conflict that deploying the wanted ingresses, with the given port reservations, would cause.
 func FindIngressConflict(s *State, system string, wanted []Ingress, reserve []Reservation, release []string) (IngressConflict, bool) {
 	for _, in := range wanted {
-		for _, host := range in.Hosts {
+		for _, host := range in.claims() {
 			if owner := s.HostOwner(host); owner != "" && owner != system {
 				return IngressConflict{System: system, Ingress: in.Name(), Host: host, Owner: owner}, true
 			}

@@ -140,7 +140,7 @@ func commitIngresses(s *State, pending Pending) []IngressChange {
 func withIngressHosts(hosts []string, ingresses []Ingress) []string {
 	hosts = slices.Clone(hosts)
 	for _, in := range ingresses {
-		hosts = append(hosts, in.Hosts...)
+		hosts = append(hosts, in.claims()...)
 	}
 	slices.Sort(hosts)
 	return slices.Compact(hosts)

@@ -40,6 +40,8 @@ type Certificate struct {
 	Failure   string           `json:"failure,omitempty"` // why the last attempt to get a certificate failed
 	DNS       string           `json:"dns,omitempty"`     // what seems wrong with the host's DNS records
 	Hint      string           `json:"hint,omitempty"`    // a command that may fix the failure
+	// Approved says that no ingress names the host, but that the application has approved it. Its certificate is renewed only at a visit.
+	Approved bool `json:"approved,omitempty"`
 }
 
 // RenewRequest asks for a new certificate now.

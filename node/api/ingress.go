@@ -27,6 +27,10 @@ type Ingress struct {
 	Records  []HostRecords `json:"records,omitempty"` // one entry for each host, if the cluster manages its DNS records
 	// Faults has one message for each problem with Floating or Records.
 	Faults []string `json:"faults,omitempty"`
+
+	// ApproveHosts is the path at which the service approves further hosts. ApprovedHosts counts them, and GET /v1/certificates lists them.
+	ApproveHosts  string `json:"approve_hosts,omitempty"`
+	ApprovedHosts int    `json:"approved_hosts,omitempty"`
 }
 
 // IngressPath says what happens to the requests below a prefix.

@@ -24,6 +24,10 @@ func (n *Server) certificateKeys(ctx context.Context, hosts []string) (map[strin
 	return n.cfg.Certificates.KeysFor(access.Node(ctx), hosts)
 }
 
+func (n *Server) approveHost(ctx context.Context, a routing.Approval) (struct{}, error) {
+	return struct{}{}, n.cfg.Certificates.Approve(ctx, access.Node(ctx), a)
+}
+
 func (n *Server) getCertificates(r *http.Request) (any, error) {
 	s := n.cluster.State()
 	return certificates.List(s, time.Now(), func(system string) bool { return access.MaySee(r.Context(), s, system) }), nil

@@ -47,6 +47,7 @@ func (n *Server) peerHandlers() []rpc.Handler {
 			rpc.Serve(callStateKey, n.door.handleKey),
 			rpc.Serve(callPresentValues, n.door.handlePresentValues),
 			rpc.Serve(certificates.CallKeys, n.certificateKeys),
+			rpc.Serve(certificates.CallApprove, n.approveHost),
 			rpc.Serve(certificates.CallChallenges, n.installACMEChallenges),
 
 			rpc.ServeEncoded(rpc.Hold, n.cfg.Content.Hold),

@@ -13,6 +13,21 @@ type Certificates struct {
 	Challenges   []Challenge   `json:"challenges,omitempty"`
 	// Lacking lists the hosts whose certificate exists in the cluster but has not reached this node.
 	Lacking []string `json:"lacking,omitempty"`
+
+	Approved ApprovedHosts `json:"approved,omitzero"`
+}
+
+// ApprovedHosts are the hosts that belong to the Site with ApproveHosts, with or without a certificate.
+type ApprovedHosts struct {
+	System string   `json:"system"`
+	Hosts  []string `json:"hosts"` // sorted
+}
+
+// Approval is a proxy's report that the application of a system has just approved a host, or has failed to answer.
+type Approval struct {
+	System string `json:"system"`
+	Host   string `json:"host,omitempty"`
+	Fault  string `json:"fault,omitempty"` // set instead of Host
 }
 
 // Certificate is a certificate chain with its key.

@@ -32,6 +32,8 @@ type Site struct {
 	MaintenanceAllow []netip.Prefix `json:"maintenance_allow,omitempty"`
 	// AuthHeaders are set by the system's forward-auth servers. They are stripped from requests on every path, because services may trust them.
 	AuthHeaders []string `json:"auth_headers,omitempty"`
+	// ApproveHosts is the path at which the site's service approves hosts that no site names. At most one site has it.
+	ApproveHosts string `json:"approve_hosts,omitempty"`
 }
 
 // Path says how to handle the requests below a URL prefix. It has one of Backends, Files, Upstream and Redirect.
@@ -114,7 +116,8 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 				continue
 			}
 			site := Site{System: sys.Name, Hosts: in.Hosts, TLS: in.TLS.Mode, TrustedProxies: parsePrefixes(in.TrustedProxies), ProxyProtocol: in.ProxyProtocol,
-				Maintenance: sys.InMaintenance(in), MaintenancePage: in.Maintenance.Page, MaintenanceAllow: parsePrefixes(in.Maintenance.Allow), AuthHeaders: reserved}
+				Maintenance: sys.InMaintenance(in), MaintenancePage: in.Maintenance.Page, MaintenanceAllow: parsePrefixes(in.Maintenance.Allow), AuthHeaders: reserved,
+				ApproveHosts: in.ApproveHosts}
 			for _, p := range in.Paths {
 				path := buildSitePath(sys.Name, p, secret)
 				if len(p.Upstreams()) > 0 {

@@ -35,6 +35,7 @@ var ingressAndPathAttributes = []Attribute{
 
 var ingressBlock = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path", "dns"}, Attributes: slices.Concat(ingressAndPathAttributes, []Attribute{
 	{"hosts", "more host names of this ingress. If the block's label has no dot, the label is only a name, and this list gives all hosts", `["www.example.org"]`, ""},
+	{"approve_hosts", "a path at which the service [approves further hosts](../guides/INGRESS.md#your-customers-domains), which get a certificate at their first visit", `"/domains/check"`, "`\"\"`: no further hosts"},
 	{"nodes", "the nodes that serve this ingress", `["n1", "n2"]`, "all"},
 	{"floating_addresses", "[IP addresses that move](../guides/INGRESS.md#a-floating-address) to a node which can serve this ingress", `["192.168.1.50"]`, "none"},
 	{"hairpin", "whether the system's services [reach the ingress's hosts directly at a node](../guides/NETWORK.md#published-hosts), regardless of DNS records", `true`, "`true` behind NAT"},

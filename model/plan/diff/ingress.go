@@ -49,6 +49,9 @@ func (p *Plan) ingressWarnings(s *state.State) (warnings []string) {
 			if owner := s.HostOwner("*." + domain); owner != "" && owner != p.System && s.HostOwner(host) == "" {
 				warn("requests for %s will go to this system, and no longer to *.%s of system %s", host, domain, owner)
 			}
+			if c := s.Certificates.At(host); c.System != p.System && c.IsApprovedFor(c.System) {
+				warn("requests for %s will go to this system, and no longer to system %s, which has approved that host", host, c.System)
+			}
 		}
 		for _, path := range in.Paths {
 			host, _, _ := strings.Cut(strings.TrimPrefix(path.Redirect, "https://"), "/")

@@ -31,6 +31,8 @@ func WhyReachesAll(s *state.State, u Use, own []Use) string {
 		return "exposes more of the kernel that all systems share"
 	case u.Kind == UseDevice && rights.IsDiskOrMemory(u.Name):
 		return "gives access to a disk or to memory, which may have the data of any system"
+	case u.Kind == UseAnyHost:
+		return "can take every host name that no system has, and uses the CA's quota of the whole cluster"
 	case u.Kind == UseUserID:
 		return "may belong to an account of a node, or to a user inside a container"
 	case u.Kind == UseSocket:

@@ -26,6 +26,7 @@ const (
 	UseServer     UseKind = "the node's database server for"
 	UseSocket     UseKind = "the database socket"
 	UseHost       UseKind = "the host name"
+	UseAnyHost    UseKind = "the ingress setting"
 	UseUpstream   UseKind = "the upstream server"
 	UseLogin      UseKind = "the forward_auth server"
 	UsePort       UseKind = "the port"
@@ -147,6 +148,9 @@ func UsesOfIngresses(ingresses []state.Ingress) (uses []Use) {
 	for _, in := range ingresses {
 		for _, host := range in.Hosts {
 			uses = append(uses, Use{Kind: UseHost, Name: host})
+		}
+		if in.ApproveHosts != "" {
+			uses = append(uses, Use{Kind: UseAnyHost, Name: "approve_hosts"})
 		}
 		for _, p := range in.Paths {
 			if p.Upstream != "" {

@@ -51,8 +51,14 @@ func (k *Cluster) collect(c *collector) {
 
 func (k *Cluster) collectCertificates(c *collector) {
 	expiry := c.defineMetric("cluster_certificate_expiry_timestamp_seconds", "When the TLS certificate of an ingress host expires.", labelSystem, "host")
+	approved := c.defineMetric("cluster_approved_hosts", "Number of hosts that the application has approved with approve_hosts. They have no metrics of their own.", labelSystem)
 	for host, need := range certs.CertificateNeeds(k.State) {
-		expiry.addTimestamp(k.State.Certificates.At(host).Issued.NotAfter, need.System, host)
+		if !need.Approved {
+			expiry.addTimestamp(k.State.Certificates.At(host).Issued.NotAfter, need.System, host)
+		}
+	}
+	if system := k.State.HostOwner(state.AnyHost); system != "" {
+		approved(float64(len(k.State.ApprovedHosts(system))), system)
 	}
 }
 

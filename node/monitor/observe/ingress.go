@@ -41,6 +41,9 @@ func (n *Observer) Ingresses(ctx context.Context, s *state.State, shown func(sys
 				Maintenance: sys.InMaintenance(in), Paths: view.IngressPaths(s, sys.Name, in), Nodes: []api.IngressNode{},
 				Plain: view.PlainHosts(sys, in), Losses: health.Losses(s, seen, sys.Name, in),
 				Floating: view.FloatingAddresses(s, sys.Name, in), Records: view.Records(s, sys.Name, in), Faults: dnsAndFloatingIPFaults(s, sys.Name, in)}
+			if in.ApproveHosts != "" {
+				out.ApproveHosts, out.ApprovedHosts = in.ApproveHosts, len(s.ApprovedHosts(sys.Name))
+			}
 			for _, id := range nodes {
 				if node := s.Nodes.At(id); node.Serves(sys.Name, in) {
 					own := ingressListenFault(in, proxies[id])

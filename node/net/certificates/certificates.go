@@ -11,8 +11,11 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/model/certs"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -43,6 +46,9 @@ type Config struct {
 	// AskInstall and AskKeys are RPCs that call Manager.Install and Manager.KeysFor on another node.
 	AskInstall func(ctx context.Context, node string, index uint64) error
 	AskKeys    func(ctx context.Context, node string, hosts []string) (map[string]routing.Certificate, error)
+	// ReadApprovals passes the approvals of this node's proxy to handle until ctx ends. AskApprove calls Manager.Approve on the leader.
+	ReadApprovals func(ctx context.Context, handle func(routing.Approval)) error
+	AskApprove    func(context.Context, routing.Approval) error
 	// Dial connects to an ingress host name the way an outside client would.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -56,6 +62,9 @@ type Manager struct {
 	signing     sync.Mutex   // held while the local CA is created or renewed
 	txtLocks    locks.ByName // one lock per TXT record: a wildcard and its domain share a record, which a simple DNS hook overwrites
 
+	approvedOrders *rate.Limiter // rations the orders for approved hosts
+	approvalFaults rate.Sometimes
+
 	installing sync.Mutex             // guards the fields below
 	unsaved    bool                   // the installed certificates have not been written to Config.File yet
 	installed  *installedCertificates // nil until Config.File is read
@@ -63,7 +72,10 @@ type Manager struct {
 }
 
 // New returns a Manager, which stays idle until Run or Lead is called.
-func New(cfg Config) *Manager { return &Manager{cfg: cfg, lagTimeout: defaultCALagTimeout} }
+func New(cfg Config) *Manager {
+	return &Manager{cfg: cfg, lagTimeout: defaultCALagTimeout, approvalFaults: rate.Sometimes{Interval: approvalFaultInterval},
+		approvedOrders: rate.NewLimiter(rate.Every(certs.ApprovedOrderInterval), certs.ApprovedOrderBurst)}
+}
 
 // certificateStateInputs are the parts of State that certificates depend on. Most log entries change none of them.
 type certificateStateInputs struct {

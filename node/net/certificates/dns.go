@@ -56,11 +56,17 @@ func LookUp(ctx context.Context, s *state.State, host string) ([]netip.Addr, err
 	return addresses[:min(len(addresses), state.MaxHostAddresses)], err
 }
 
-// checkDNS records in State whether the host name resolves to the cluster. If the lookup itself fails, nothing is recorded.
+// checkDNS records in State whether the host name resolves to the cluster. If the lookup itself fails, a named host is given the benefit of the doubt.
 func (j *hostCertificateJob) checkDNS(ctx context.Context) error {
-	if addresses, err := LookUp(ctx, j.s, j.host); err != nil {
+	next := j.Have
+	if addresses, err := LookUp(ctx, j.s, j.host); err == nil {
+		next = j.WithDNS(j.describeDNSProblem(ctx, addresses))
+	} else if j.Need.Approved {
+		next = j.WithDNS("the DNS records of " + j.host + " cannot be looked up")
+	} else {
 		j.cfg.Log.Warn("cannot check the DNS record of a host", "host", j.host, "err", err)
-	} else if err := j.commitCertificateRecord(ctx, j.WithDNS(j.describeDNSProblem(ctx, addresses))); err != nil {
+	}
+	if err := j.commitCertificateRecord(ctx, next); err != nil {
 		return err
 	}
 	j.DNSChecked = time.Now()
@@ -71,7 +77,7 @@ func (j *hostCertificateJob) describeDNSProblem(ctx context.Context, addresses [
 	if len(addresses) == 0 {
 		return j.host + " has no A or AAAA record"
 	}
-	if addresses[0].IsLoopback() { // /etc/hosts often maps the machine's own name to loopback, which hides the real record
+	if addresses[0].IsLoopback() && !j.Need.Approved { // /etc/hosts often maps the machine's own name to loopback, which hides the real record
 		return ""
 	}
 	if !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return certs.CAMayReach(j.Need.Origin, a) }) {
@@ -81,6 +87,10 @@ func (j *hostCertificateJob) describeDNSProblem(ctx context.Context, addresses [
 		addresses = slices.DeleteFunc(addresses, func(a netip.Addr) bool {
 			return a.String() == n.Host && n.Serves(j.Need.System, j.Need.Ingress) && !n.Left
 		})
+	}
+	if len(addresses) > 0 && j.Need.Approved { // behind NAT the probe may fail, and an approved host is not ordered against this check
+		own, _ := LookUp(ctx, j.s, state.ExactHost(j.Need.Ingress.Hosts)) // after an error, the probe decides
+		addresses = slices.DeleteFunc(addresses, func(a netip.Addr) bool { return slices.Contains(own, a) || j.s.Addresses.Has(a.String()) })
 	}
 	if len(addresses) == 0 {
 		return ""

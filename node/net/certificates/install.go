@@ -35,6 +35,8 @@ type installedCertificates struct {
 	Epoch uint64                         `json:"epoch"`
 	Index uint64                         `json:"index"`
 	Hosts map[string]routing.Certificate `json:"hosts"`
+
+	Approved routing.ApprovedHosts `json:"approved,omitzero"`
 }
 
 // Run keeps the certificates and challenges of this node's proxy up to date until ctx ends.
@@ -99,7 +101,7 @@ func (m *Manager) installCertificates(ctx context.Context, fetched map[string]ro
 	}
 	s := m.cfg.Known()
 	if s.Cluster.ID == "" || cmp.Or(cmp.Compare(s.Cluster.Epoch, m.installed.Epoch), cmp.Compare(s.Index, m.installed.Index)) < 0 {
-		return nil, m.publishToProxy(ctx, m.installed.Hosts, nil, nil)
+		return nil, m.publishToProxy(ctx, m.installed, nil, nil)
 	}
 	next := &installedCertificates{Epoch: s.Cluster.Epoch, Index: s.Index, Hosts: map[string]routing.Certificate{}}
 	var challenges []routing.Challenge
@@ -109,6 +111,9 @@ func (m *Manager) installCertificates(ctx context.Context, fetched map[string]ro
 	needs := hostsServedBy(s, m.cfg.Node)
 	for _, host := range state.SortedKeys(needs) {
 		c, have := s.Certificates.At(host), m.installed.Hosts[host]
+		if needs[host].Approved {
+			next.Approved = routing.ApprovedHosts{System: c.System, Hosts: append(next.Approved.Hosts, host)}
+		}
 		if needs[host].ByHTTP() {
 			challenges = append(challenges, permanentProbeChallenge(s, host))
 		}
@@ -125,7 +130,7 @@ func (m *Manager) installCertificates(ctx context.Context, fetched map[string]ro
 		}
 	}
 	keepUntilWildcardIsIssued(s, m.cfg.Node, m.installed.Hosts, next.Hosts)
-	return lacking, errors.Join(m.saveInstalledCertificates(next), m.publishToProxy(ctx, next.Hosts, challenges, lacking))
+	return lacking, errors.Join(m.saveInstalledCertificates(next), m.publishToProxy(ctx, next, challenges, lacking))
 }
 
 // keepUntilWildcardIsIssued keeps a host's certificate after a wildcard host of the same system has replaced it, until the wildcard has a certificate.
@@ -140,10 +145,11 @@ func keepUntilWildcardIsIssued(s *state.State, node string, had, next map[string
 	}
 }
 
-func (m *Manager) publishToProxy(ctx context.Context, hosts map[string]routing.Certificate, challenges []routing.Challenge, lacking []string) error {
-	all := &routing.Certificates{Challenges: challenges}
+func (m *Manager) publishToProxy(ctx context.Context, installed *installedCertificates, challenges []routing.Challenge, lacking []string) error {
+	hosts, all := installed.Hosts, &routing.Certificates{Challenges: challenges, Approved: installed.Approved}
 	for _, host := range lacking {
-		if hosts[host].Chain == "" { // a host that still has an older certificate is not reported as lacking one
+		_, isApproved := slices.BinarySearch(installed.Approved.Hosts, host) // its visitors wait for the key, and the node's health does not depend on it
+		if hosts[host].Chain == "" && !isApproved {                          // a host that still has an older certificate is not reported as lacking one
 			all.Lacking = append(all.Lacking, host)
 		}
 	}
@@ -175,7 +181,7 @@ func (m *Manager) loadInstalledCertificates() *installedCertificates {
 }
 
 func (m *Manager) saveInstalledCertificates(next *installedCertificates) error {
-	if !m.unsaved && maps.EqualFunc(next.Hosts, m.installed.Hosts, func(a, b routing.Certificate) bool { return a.Chain == b.Chain }) {
+	if !m.unsaved && reflect.DeepEqual(next.Approved, m.installed.Approved) && maps.EqualFunc(next.Hosts, m.installed.Hosts, func(a, b routing.Certificate) bool { return a.Chain == b.Chain }) {
 		return nil
 	}
 	text, err := json.Marshal(next)

@@ -47,8 +47,8 @@ func withFailureKind(kind certs.Setback, err error) error {
 	return &attemptError{kind: kind, err: err}
 }
 
-func (j *hostCertificateJob) waitsForExternalService() bool {
-	return j.Need.Source == state.FromACME && j.step != certs.CertificateTidy
+func (j *hostCertificateJob) queue() stepQueue {
+	return stepQueue{external: j.Need.Source == state.FromACME && j.step != certs.CertificateTidy, approved: j.Need.Approved}
 }
 
 func (j *hostCertificateJob) run(ctx context.Context) error {
@@ -121,6 +121,10 @@ func (j *hostCertificateJob) recordFailure(ctx context.Context, cause error) err
 }
 
 func (j *hostCertificateJob) emitf(kind, format string, args ...any) {
+	if j.Need.Approved { // thousands of hosts would displace all other events
+		j.cfg.Log.Info(fmt.Sprintf(format, args...), "system", j.Have.System)
+		return
+	}
 	j.cfg.Emit(api.Event{Kind: kind, System: j.Have.System, Message: fmt.Sprintf(format, args...)})
 }
 

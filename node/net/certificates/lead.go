@@ -10,10 +10,13 @@ import (
 )
 
 const (
-	// maxSteps limits concurrent steps. Steps that wait for a CA or DNS are counted separately, so that they cannot block the other steps.
+	// maxSteps limits concurrent steps. Each stepQueue is counted separately, so that it cannot block the others.
 	maxSteps       = 16
 	stepRetryPause = time.Second // pause before an interrupted step is retried
 )
+
+// stepQueue separates the steps that wait for a CA or DNS from the others, and those of approved hosts from those of named hosts.
+type stepQueue struct{ external, approved bool }
 
 // leaderTerm holds the leader's in-memory bookkeeping. Losing it at a leader change costs only a repeated DNS check.
 type leaderTerm struct {
@@ -27,7 +30,7 @@ type leaderTerm struct {
 func (m *Manager) Lead(ctx context.Context, _ uint64) {
 	changed, stop := m.cfg.Replica.Watch()
 	defer stop()
-	t := &leaderTerm{Manager: m, running: map[string]*hostCertificateJob{}, dnsChecked: map[string]time.Time{}, finished: make(chan *hostCertificateJob, 2*maxSteps)}
+	t := &leaderTerm{Manager: m, running: map[string]*hostCertificateJob{}, dnsChecked: map[string]time.Time{}, finished: make(chan *hostCertificateJob, 4*maxSteps)}
 	var seen certificateStateInputs
 	var alarm <-chan time.Time
 	for again := true; ctx.Err() == nil; {
@@ -58,7 +61,7 @@ func (m *Manager) Lead(ctx context.Context, _ uint64) {
 func (t *leaderTerm) removeFinishedJob(j *hostCertificateJob) {
 	j.cancel()
 	delete(t.running, j.host)
-	if t.dnsChecked[j.host] = j.DNSChecked; !j.Need.ByHTTP() {
+	if t.dnsChecked[j.host] = j.DNSChecked; !j.Need.ByHTTP() || j.step == certs.CertificateDrop {
 		delete(t.dnsChecked, j.host)
 	}
 }
@@ -74,9 +77,9 @@ func (t *leaderTerm) startDueCertificateSteps(ctx context.Context, s *state.Stat
 		t.cfg.Log.Debug("certificates wait for the managers' keys", "err", err)
 		return now.Add(stepRetryPause)
 	}
-	busy := map[bool]int{}
+	busy := map[stepQueue]int{}
 	for host, j := range t.running {
-		if busy[j.waitsForExternalService()]++; j.Need.Inputs != needs[host].Inputs && j.step == certs.CertificateObtain {
+		if busy[j.queue()]++; j.Need.Inputs != needs[host].Inputs && j.step == certs.CertificateObtain {
 			j.cancel()
 		}
 	}
@@ -85,12 +88,16 @@ func (t *leaderTerm) startDueCertificateSteps(ctx context.Context, s *state.Stat
 		j := &hostCertificateJob{Manager: t.Manager, host: host, s: s, keys: keys, Need: need, Have: have, Now: now,
 			KeyLost: keys.Open(have.Issued.Key, hostKeyEncryptionPurpose(host)) == nil, DNSChecked: t.dnsChecked[host]}
 		var at time.Time
-		if j.step, at = j.Next(); !at.IsZero() && (wake.IsZero() || at.Before(wake)) {
-			wake = at
-		}
-		if j.step != certs.CertificateWait && t.running[host] == nil && busy[j.waitsForExternalService()] < maxSteps {
-			busy[j.waitsForExternalService()]++
+		switch j.step, at = j.Next(); {
+		case j.step == certs.CertificateWait || t.running[host] != nil || busy[j.queue()] >= maxSteps:
+		case j.step == certs.CertificateObtain && j.IsRationed() && !t.approvedOrders.Allow():
+			at = now.Add(certs.ApprovedOrderInterval)
+		default:
+			busy[j.queue()]++
 			t.startJob(ctx, j)
+		}
+		if !at.IsZero() && (wake.IsZero() || at.Before(wake)) {
+			wake = at
 		}
 	}
 	return wake

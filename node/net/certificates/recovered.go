@@ -32,7 +32,7 @@ func Recovered(old, s *state.State, oldKeys keyring.Keys, ring keyring.Keyring, 
 	for host, c := range old.Certificates.All() {
 		if slices.Contains(systems, c.System) && !s.Certificates.Has(host) && reseal(&c.Issued.Key, hostKeyEncryptionPurpose(host)) {
 			cmds = append(cmds, state.RecordCertificate{Certificate: state.Certificate{Host: host, System: c.System, Issued: c.Issued,
-				DNS: state.DNSFinding{Harmless: c.DNS.Harmless}, Refusals: c.Refusals, Issues: c.Issues}})
+				DNS: state.DNSFinding{Harmless: c.DNS.Harmless}, Refusals: c.Refusals, Issues: c.Issues, Approved: c.Approved}})
 		}
 	}
 	return cmds, err

@@ -27,7 +27,7 @@ func describeCertificate(s *state.State, k certs.CertificateCase) api.Certificat
 	k.Have = k.Tidied()
 	c := k.Have
 	out := api.Certificate{Host: c.Host, System: c.System, State: api.CertificateValid, Source: string(cmp.Or(c.Issued.Source, k.Need.Source)),
-		Issuer: c.Issued.Issuer, Serial: c.Issued.Serial, NotBefore: c.Issued.NotBefore, NotAfter: c.Issued.NotAfter}
+		Issuer: c.Issued.Issuer, Serial: c.Issued.Serial, NotBefore: c.Issued.NotBefore, NotAfter: c.Issued.NotAfter, Approved: !c.Approved.IsZero()}
 	switch {
 	case k.Need.Host == "":
 		out.State = api.CertificateUnused

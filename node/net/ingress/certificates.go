@@ -19,23 +19,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
+type pemKeyPair struct{ chain, key string }
+
 // SetCertificates replaces the TLS certificates. If one fails to parse, its hosts keep their current certificate.
 func (s *Server) SetCertificates(all []routing.Certificate) error {
+	s.parsing.Lock()
+	defer s.parsing.Unlock()
 	present, next := *s.certificates.Load(), map[string]*tls.Certificate{}
+	parsed := map[pemKeyPair]*tls.Certificate{}
 	var errs []error
 	for _, c := range all {
-		pair, err := tls.X509KeyPair([]byte(c.Chain), []byte(c.Key))
-		if err != nil {
-			errs = append(errs, fmt.Errorf("load the certificate of %s: %w", strings.Join(c.Hosts, ", "), err))
-		}
-		for _, host := range c.Hosts {
-			if err == nil {
-				next[host] = &pair
-			} else if next[host] == nil {
-				next[host] = present[host]
+		text := pemKeyPair{c.Chain, c.Key}
+		if parsed[text] = s.parsed[text]; parsed[text] == nil { // each order sends all certificates again, and there may be thousands
+			if pair, err := tls.X509KeyPair([]byte(c.Chain), []byte(c.Key)); err == nil {
+				parsed[text] = &pair
+			} else {
+				errs = append(errs, fmt.Errorf("load the certificate of %s: %w", strings.Join(c.Hosts, ", "), err))
 			}
 		}
+		for _, host := range c.Hosts {
+			next[host] = cmp.Or(parsed[text], next[host], present[host])
+		}
 	}
+	s.parsed = parsed
 	s.certificates.Store(&next)
 	return errors.Join(errs...)
 }
@@ -91,6 +97,12 @@ func (s *Server) certificateForHello(hello *tls.ClientHelloInfo) (*tls.Certifica
 		return c, nil
 	}
 	found, _ := sites.find(canonicalHost(name))
+	if found == nil {
+		found = s.approvedSiteForHello(hello, sites)
+		if c := s.approvedCertificate(canonicalHost(name)); found != nil && c != nil {
+			return c, nil
+		}
+	}
 	peer := normalizedAddrPort(hello.Conn.RemoteAddr()).Addr()
 	if hello.ServerName == "" { // many load balancers send no server name either
 		for _, site := range sites.behindBalancers {

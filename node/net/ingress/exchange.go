@@ -64,7 +64,12 @@ func (s *Server) newExchange(w http.ResponseWriter, r *http.Request) *httpExchan
 		Time: time.Now(), ID: rand.Text(), Protocol: r.Proto, TLS: from.tls, Method: r.Method, UserAgent: r.UserAgent(),
 		Host: canonicalHost(authority.Hostname()), Path: cmp.Or(r.URL.RawPath, r.URL.EscapedPath(), "/"),
 	}
-	if x.site, _ = s.sites.Load().find(x.entry.Host); x.site != nil {
+	sites := s.sites.Load()
+	isProbe := x.entry.Path == routing.HealthPath || strings.HasPrefix(x.entry.Path, routing.ChallengePath) // these are no visits, and must not wait
+	if x.site, _ = sites.find(x.entry.Host); x.site == nil && !isProbe {
+		x.site = s.approvedSite(x.ctx, sites, x.entry.Host, *from, r.Header, false)
+	}
+	if x.site != nil {
 		x.entry.System, x.entry.Site = x.site.System, x.site.Hosts[0]
 	}
 	switch {
@@ -78,7 +83,7 @@ func (s *Server) newExchange(w http.ResponseWriter, r *http.Request) *httpExchan
 		x.entry.ID = cmp.Or(r.Header.Get(requestIDHeader), x.entry.ID)
 	}
 	x.upload.exchange = x
-	x.holder = quotaAccount{site: x.entry.Site, client: x.client.address, shares: len(s.sites.Load().all) > 1}
+	x.holder = quotaAccount{site: x.entry.Site, client: x.client.address, shares: len(sites.all) > 1}
 	x.admitted = s.requests.tryAcquire(x.holder)
 	x.watchdog.start(x)
 	if x.hasUnreadBody() {

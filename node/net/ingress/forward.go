@@ -45,15 +45,19 @@ func (x *httpExchange) rewriteUpstreamRequest(r *httputil.ProxyRequest) {
 	x.setUpstreamRequestHeaders(out)
 }
 
-// setUpstreamRequestHeaders sets the rule's configured request headers, and then the identity headers from the forward-auth server.
-func (x *httpExchange) setUpstreamRequestHeaders(out *http.Request) {
-	for name, value := range x.match.rule.RequestHeaders {
+func (r *pathRule) setRequestHeaders(out *http.Request) {
+	for name, value := range r.RequestHeaders {
 		if dropHeader(out.Header, name); name == "Host" {
 			out.Host = cmp.Or(value, out.Host)
 		} else if value != "" {
 			out.Header[name] = []string{value}
 		}
 	}
+}
+
+// setUpstreamRequestHeaders sets the rule's configured request headers, and then the identity headers from the forward-auth server.
+func (x *httpExchange) setUpstreamRequestHeaders(out *http.Request) {
+	x.match.rule.setRequestHeaders(out)
 	for name, values := range x.identity {
 		if dropHeader(out.Header, name); len(values) > 0 {
 			out.Header[name] = values
@@ -80,14 +84,19 @@ func isSafeMethod(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }
 
+// destination returns where and how the rule sends a request, except for the choice among its backends.
+func (r *pathRule) destination(request *http.Request) upstreamDestination {
+	d := upstreamDestination{outside: r.Upstream, h2c: r.Protocol == state.UpstreamH2C && request.Header["Upgrade"] == nil}
+	if r.UpstreamTLS != nil {
+		d.https, d.tls = true, *r.UpstreamTLS
+	}
+	return d
+}
+
 // RoundTrip sends the request to the service or outside server of the matched rule.
 func (x *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	rule := x.match.rule
-	s := upstreamSelection{quotaAccount: x.holder, maxRequests: rule.MaxRequests, upload: &x.upload,
-		outside: rule.Upstream, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}
-	if rule.UpstreamTLS != nil {
-		s.https, s.tls = true, *rule.UpstreamTLS
-	}
+	s := upstreamSelection{quotaAccount: x.holder, maxRequests: rule.MaxRequests, upload: &x.upload, upstreamDestination: rule.destination(r)}
 	if s.outside == "" {
 		x.chooseBackend(rule, &s)
 		s.mayWrite = !isSafeMethod(r.Method)

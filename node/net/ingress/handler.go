@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/net/http/httpguts"
 
@@ -67,7 +66,11 @@ func (x *httpExchange) isMisdirected() bool {
 	if name == "" || name == x.entry.Host || x.client.headersTrusted {
 		return false
 	}
-	named, _ := x.server.sites.Load().find(name)
+	sites := x.server.sites.Load()
+	named, _ := sites.find(name)
+	if named == nil && x.server.approved.Load().has(sites.approving, name) {
+		named = sites.approving
+	}
 	return named == nil || named.Hosts[0] != x.site.Hosts[0]
 }
 
@@ -170,7 +173,7 @@ func (x *httpExchange) mayServeWithoutTLS() bool {
 	index := x.server.sites.Load()
 	_, host := index.find(x.entry.Host)
 	c := x.server.findCertificate(index, x.entry.Host)
-	if c != nil && time.Now().Before(c.Leaf.NotAfter) && !routing.LacksHTTPS(*x.server.unbound.Load()) {
+	if isUnexpired(c) && !routing.LacksHTTPS(*x.server.unbound.Load()) {
 		return false
 	}
 	match, _ := x.site.matchPathRules(x.entry.Path)

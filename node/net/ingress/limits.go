@@ -53,6 +53,12 @@ type limits struct {
 	poolIdle    time.Duration // idle time of upstream connections; below gunicorn's 2 s and Node.js's 5 s, so that the ingress closes first
 	poolAge     time.Duration
 	drain       time.Duration // at shutdown, how long to wait for idle connections to send a last request, and for HTTP/3 to finish
+
+	question   time.Duration // how long a question about a host may wait for its turn, and then for its answer
+	recheck    time.Duration // how long a visitor of a host that is already served waits for that answer
+	approval   time.Duration // how long the approval of such a host is remembered
+	refusal    time.Duration // how long any other answer is remembered
+	firstVisit time.Duration // how long a visitor of an approved host waits for its certificate
 }
 
 func limitsForMemory(memory int64) limits {
@@ -65,6 +71,7 @@ func limitsForMemory(memory int64) limits {
 		header: 10 * time.Second, keepAlive: 2 * time.Minute, client: time.Minute, response: 5 * time.Minute, hold: time.Minute,
 		auth: 30 * time.Second, queue: 5 * time.Second, abandoned: 30 * time.Second, crossing: 25 * time.Millisecond,
 		poolIdle: time.Second, poolAge: routing.PoolAge, drain: 10 * time.Second,
+		question: 5 * time.Second, recheck: 200 * time.Millisecond, approval: time.Minute, refusal: 10 * time.Second, firstVisit: 30 * time.Second,
 	}
 	var files unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil { // connections may take 5/8 of the file descriptors and requests 2/8, which leaves 1/8 for traffic between services

@@ -27,6 +27,8 @@ type Config struct {
 	LogDir   string // directory for the access log, and for the unlinked temporary files that buffer bodies
 	Packages string // directory that contains each package (static files) in a subdirectory named by its tree id
 	Log      *slog.Logger
+	// RelayApproval tells the agent what the service behind routing.Site.ApproveHosts has answered. It must not block.
+	RelayApproval func(routing.Approval) error
 }
 
 // Server is the ingress of one proxy process. Its Set methods affect only later requests and handshakes, and close no connection.
@@ -44,10 +46,16 @@ type Server struct {
 	waiting     *fairQuota
 	spooling    *spoolBudget
 	compressing *fairQuota
+	firstVisits *fairQuota // visitors that wait until an approved host is ready
+	approver    *hostApprover
 	packages    string
+
+	parsing sync.Mutex // guards parsed
+	parsed  map[pemKeyPair]*tls.Certificate
 
 	sites        atomic.Pointer[siteIndex]
 	certificates atomic.Pointer[map[string]*tls.Certificate] // by host name
+	approved     atomic.Pointer[approvedHosts]
 	challenges   atomic.Pointer[[]routing.Challenge]
 	unbound      atomic.Pointer[[]state.Obstacle]
 	lacking      atomic.Pointer[[]state.Obstacle]
@@ -87,7 +95,9 @@ func newServer(cfg Config, l limits) *Server {
 	s.http.Protocols.SetHTTP1(true)
 	s.http.Protocols.SetHTTP2(true)
 	s.http.Protocols.SetUnencryptedHTTP2(true)
+	s.firstVisits, s.approver = newFairQuota(l.held), newHostApprover(s, cfg.RelayApproval)
 	s.SetSites(nil)
+	s.SetApprovedHosts(routing.ApprovedHosts{})
 	s.SetChallenges(nil)
 	s.SetUnbound(nil)
 	s.SetLacking(nil)

@@ -13,6 +13,7 @@ type siteIndex struct {
 	all             []routing.Site
 	byHost          map[string]*site
 	behindBalancers []*site
+	approving       *site // the site with ApproveHosts, if any
 }
 
 type site struct {
@@ -43,6 +44,9 @@ func indexSites(all []routing.Site) *siteIndex {
 		}
 		for _, host := range s.Hosts {
 			index.byHost[host] = s
+		}
+		if s.ApproveHosts != "" {
+			index.approving = s
 		}
 		if len(s.TrustedProxies) > 0 && len(s.Hosts) > 0 {
 			index.behindBalancers = append(index.behindBalancers, s)

@@ -46,7 +46,8 @@ func newProxyProcess(log *slog.Logger) (*proxyProcess, error) {
 	if p.forward, err = forward.New(forward.Config{Credentials: credentials, Dir: ".", Log: log}); err != nil {
 		return nil, err
 	}
-	p.ingress = ingress.New(ingress.Config{Dialer: p.forward, Mirrors: p.forward, Senders: p.forward, LogDir: accessLogDir, Packages: packagesDir, Log: log})
+	p.ingress = ingress.New(ingress.Config{Dialer: p.forward, Mirrors: p.forward, Senders: p.forward, LogDir: accessLogDir, Packages: packagesDir, Log: log,
+		RelayApproval: sendApproval})
 	p.systems.Store(new(map[netip.Addr]string))
 	for _, name := range []File{FileRoutes, FileCertificates} {
 		content, err := os.ReadFile(string(name))
@@ -84,7 +85,9 @@ func (p *proxyProcess) loadConfigFile(name File, content []byte) error {
 		}
 		p.ingress.SetChallenges(c.Challenges)
 		p.ingress.SetLacking(c.Lacking)
-		return p.ingress.SetCertificates(c.Certificates)
+		err := p.ingress.SetCertificates(c.Certificates)
+		p.ingress.SetApprovedHosts(c.Approved)
+		return err
 	}
 	return nil
 }
