@@ -131,6 +131,20 @@ func TestIngressHostHasOneSystem(t *testing.T) {
 	}
 }
 
+func TestOneSystemApprovesHosts(t *testing.T) {
+	t.Parallel()
+	approving := func(host string) string {
+		return modeltest.Service("web", `port "http" {}`) + "ingress \"" + host + "\" {\n service = \"web\"\n approve_hosts = \"/check\"\n}\n"
+	}
+	c := publishing(t, approving("shop.test"))
+	if _, diags := planStaging(t, c, approving("staging.test")); !strings.Contains(diags.Error(), "can have approve_hosts, and system default has it") {
+		t.Errorf("a second system: %v", diags)
+	}
+	if _, diags := planStaging(t, c, strings.Replace(approving("staging.test"), "/check", "", 1)); diags.HasErrors() {
+		t.Errorf("with an empty path: %v", diags)
+	}
+}
+
 func TestRedirectToAnotherSystemsUncertifiedHostWarns(t *testing.T) {
 	t.Parallel()
 	s := *publishing(t, site("web", "")).S
