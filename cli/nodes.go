@@ -366,8 +366,12 @@ func exposures(r api.Removal) (lines []string) {
 	if len(r.Data) > 0 {
 		lines = append(lines, fmt.Sprintf("%s could read the data of %s", r.Node, strings.Join(r.Data, ", ")))
 	}
-	if len(r.Certificates) > 0 {
-		lines = append(lines, fmt.Sprintf("%s could read the keys of the certificates of %s. Replace the certificates: isonomia certificates renew HOST", r.Node, strings.Join(r.Certificates, ", ")))
+	if hosts := r.Certificates; len(hosts) > 0 {
+		const most = 20 // there may be thousands of approved hosts
+		if len(hosts) > most+1 {
+			hosts = append(hosts[:most:most], fmt.Sprintf("and %d more, which isonomia certificates lists", len(hosts)-most))
+		}
+		lines = append(lines, fmt.Sprintf("%s could read the keys of the certificates of %s. Replace the certificates: isonomia certificates renew HOST", r.Node, strings.Join(hosts, ", ")))
 	}
 	for _, name := range r.Remotes {
 		lines = append(lines, fmt.Sprintf("%s could read the login of remote %s. Replace the credentials at the storage provider, and then in the cluster: isonomia backup remote set %[2]s --login", r.Node, name))

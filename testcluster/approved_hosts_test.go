@@ -194,8 +194,11 @@ func TestApprovedHosts_Long(t *testing.T) {
 		t.Errorf("the application got %q questions", body)
 	}
 	says(t, cli(t, home, "ingress"), 0, "Hosts approved by /check: 200")
-	if shown := cli(t, home, "status").Stdout + cli(t, home, "events").Stdout + cli(t, home, "metrics").Stdout; strings.Contains(shown, "example.net") {
-		t.Errorf("single hosts fill status, events or metrics:\n%s", shown)
+	metrics, err := bodyAt(t, c.WaitLeader().API(), "http://node/metrics?cluster=1")
+	succeeded(t, err)
+	shown := fmt.Sprintf("%s%s%s", cli(t, home, "status").Stdout, cli(t, home, "events").Stdout, metrics)
+	if strings.Contains(shown, "example.net") || !strings.Contains(shown, `isonomia_cluster_approved_hosts{system="default"} 200`) {
+		t.Errorf("status, events and metrics should only count the hosts:\n%s", shown)
 	}
 
 	// A host that another system names is that system's, also while the system is down.

@@ -163,7 +163,9 @@ func (a *hostApprover) approvesAnything(to *site) bool {
 	decoy := a.decoy
 	a.mu.Unlock()
 	if time.Since(decoy.at) >= a.server.limits.refusal {
-		decoy.answer, _ = a.ask(to, strings.ToLower(rand.Text())+".invalid") // an error is no approval
+		if answer, err := a.ask(to, "isonomia-"+strings.ToLower(rand.Text())+".invalid"); err == nil {
+			decoy.answer = answer
+		}
 		decoy.at = time.Now()
 		a.mu.Lock()
 		a.decoy = decoy
