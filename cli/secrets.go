@@ -33,15 +33,18 @@ func newSecretCommand(c *console) *cobra.Command {
 }
 
 func newSecretSetCommand(c *console) *cobra.Command {
-	req, file := api.SecretRequest{}, ""
+	req, file, waiting := api.SecretRequest{}, "", secretWaitOptions{}
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Set the value of a secret, from standard input or a file",
 		Long: "Set the value of a secret, from standard input or a file. At a terminal, the command prompts for the value and does not echo it. Services that use the secret are\n" +
 			"restarted, as in an upgrade. If the new value does not work, the old instance keeps running, provided that the old and the new instance can run at the same time.",
-		Example: "  isonomia secret set db-password < password.txt\n  isonomia secret set tls-key --file server.key --system shop",
+		Example: "  isonomia secret set db-password < password.txt\n  isonomia secret set tls-key --file server.key --system shop --wait",
 		Args:    exactlyOne, ValidArgsFunction: completeSecrets(c),
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) (err error) {
+			if err := waiting.check(cmd); err != nil {
+				return err
+			}
 			req.Name = args[0]
 			if req.Value, err = readSecretValue(c, file, req.Name); err != nil {
 				return err
@@ -50,11 +53,18 @@ func newSecretSetCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			c.warn(done.Warning)
-			return c.printJSONOrText(done, c.describeSecretSet(done))
+			if c.warn(done.Warning); !waiting.wait {
+				return c.printJSONOrText(done, c.describeSecretSet(done))
+			}
+			awaited, text, err := c.awaitSecrets(cmd.Context(), []api.SecretSet{done}, waiting)
+			if err != nil {
+				return err
+			}
+			return c.printJSONOrText(awaited[0], text)
 		}),
 	}
 	systemFlag(cmd, &req.System)
+	waiting.addFlags(cmd)
 	cmd.Flags().StringVar(&file, "file", "", "`FILE` with the value (default: standard input)")
 	return cmd
 }

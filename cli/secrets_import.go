@@ -16,6 +16,7 @@ import (
 
 func newSecretImportCommand(c *console) *cobra.Command {
 	var req api.SecretsRequest
+	var waiting secretWaitOptions
 	cmd := &cobra.Command{
 		Use:   "import [FILE]",
 		Short: "Set many secrets at once, from an env file",
@@ -25,6 +26,9 @@ func newSecretImportCommand(c *console) *cobra.Command {
 		Example: "  isonomia secret import .env\n  sops -d prod.env | isonomia secret import --system shop",
 		Args:    oneOrNone,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := waiting.check(cmd); err != nil {
+				return err
+			}
 			text, err := readEnvFile(cmd.InOrStdin(), args)
 			if err == nil {
 				req.Values, err = c.parseSecretValues(text)
@@ -40,6 +44,13 @@ func newSecretImportCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if waiting.wait {
+				awaited, text, err := c.awaitSecrets(cmd.Context(), done, waiting)
+				if err != nil {
+					return err
+				}
+				return c.printJSONOrText(awaited, text)
+			}
 			var said strings.Builder
 			for _, s := range done {
 				said.WriteString(c.describeSecretSet(s))
@@ -48,6 +59,7 @@ func newSecretImportCommand(c *console) *cobra.Command {
 		},
 	}
 	systemFlag(cmd, &req.System)
+	waiting.addFlags(cmd)
 	return cmd
 }
 

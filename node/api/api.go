@@ -134,6 +134,8 @@ type Instance struct {
 	StartIncomplete bool `json:"start_incomplete,omitempty"`
 	// ChangedFiles are the mounted files, by their paths in the container, whose private copies the program has changed. No snapshot has these changes.
 	ChangedFiles []string `json:"changed_files,omitempty"`
+	// OldSecrets names the secrets of which it has another version than the newest.
+	OldSecrets []string `json:"old_secrets,omitempty"`
 	// StoppedBy names the person who stopped the service. It stays stopped until somebody starts it.
 	StoppedBy string `json:"stopped_by,omitempty"`
 	// NeverStarted says that the instance has been stopped since it was created, as after isonomia create.

@@ -45,6 +45,8 @@ type SecretSet struct {
 	Services  []string `json:"services"`  // that start anew with it
 	Index     uint64   `json:"index"`
 	Warning   string   `json:"warning,omitempty"` // about bytes of the value that an editor does not show
+	// Copies are the other secrets that stand for the same variable of a Compose project, and have got the value too.
+	Copies []string `json:"copies,omitempty"`
 
 	Ingresses []string `json:"ingresses,omitempty"` // that use it, by their first hosts
 }

@@ -85,7 +85,7 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	case observed && r.Phase == state.Active:
 		i.Health = "degraded"
 	}
-	i.NoHealthCheck = o.Unchecked
+	i.NoHealthCheck, i.OldSecrets = o.Unchecked, oldSecrets(s, r.InstanceSpec)
 	if m := o.Mirror; m != nil {
 		i.Mirror = &api.MirrorDisk{Size: m.Size, Used: m.Used, Held: m.Held}
 	}
@@ -320,4 +320,15 @@ func Relayed(ways map[int]keeper.AddressStatus) string {
 		}
 	}
 	return ""
+}
+
+// oldSecrets leaves out the sealed text of a Compose file, which is part of the model.
+func oldSecrets(s *state.State, r state.InstanceSpec) (names []string) {
+	for name, version := range r.Spec.Secrets {
+		if secret, exists := s.Secrets.Get(state.SecretKey(r.System, name)); exists && !state.IsSealedText(name) && secret.Newest().Number != version {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }

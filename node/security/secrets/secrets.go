@@ -140,6 +140,7 @@ func (v *Vault) changes(s *state.State, all api.SecretsRequest) (out []api.Secre
 				cmds, set.Unchanged = append(cmds, cmd), false
 			}
 			if req.Name != name {
+				set.Copies = append(set.Copies, req.Name)
 				set.Services = slices.Compact(slices.Sorted(slices.Values(append(set.Services, state.SecretUsers(s, req.System, req.Name)...))))
 			} else if differs {
 				set.Version = cmd.Version.Number
