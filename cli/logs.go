@@ -236,11 +236,14 @@ func (c *console) showContainerLogs(ctx context.Context, o logsOptions, status a
 }
 
 func (c *console) eachLogLine(ctx context.Context, query api.LogQuery, show func(api.LogLine) error) error {
+	query.Gaps = query.Follow
 	for line, err := range c.connected.Logs(ctx, query) {
 		if err != nil {
 			return endOfStream(ctx, err)
 		}
-		if err := show(line); err != nil {
+		if line.Gap != "" {
+			c.showGap(line)
+		} else if err := show(line); err != nil {
 			return err
 		}
 	}
@@ -250,6 +253,14 @@ func (c *console) eachLogLine(ctx context.Context, query api.LogQuery, show func
 // missing warns that the output lacks the lines of these nodes. It writes to stderr, also under --json.
 func (c *console) missing(nodes []string) {
 	fmt.Fprintf(c.err, "%s lines from %s are missing: the node is down, or does not answer\n", painter{c.colorErr}.yellow("warning:"), oneLine(strings.Join(nodes, ", ")))
+}
+
+func (c *console) showGap(line api.LogLine) {
+	if line.Gap == api.GapBegins {
+		c.missing([]string{line.Node})
+		return
+	}
+	fmt.Fprintf(c.err, "%s answers again; the lines that it has written meanwhile follow\n", oneLine(line.Node))
 }
 
 // endOfStream returns err, or nil after Ctrl-C, which is the normal way to end --follow.

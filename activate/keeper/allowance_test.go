@@ -35,7 +35,7 @@ func TestABurstStaysWholeOnASlowerDisk(t *testing.T) {
 		}
 		o.finish(time.Minute)
 		read := 0
-		for line, err := range logs.Read(t.Context(), dir, "a", logs.Options{}) {
+		for line, err := range logs.Read(t.Context(), dir, "a", 0) {
 			if err != nil || line.Text != fmt.Sprintf("%*d", width, read) {
 				t.Fatalf("line %d: %v, %v", read, line, err)
 			}

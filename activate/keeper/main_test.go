@@ -260,7 +260,7 @@ func (b *bench) exited(id string) Status {
 func (b *bench) said(name string, stream byte) []string {
 	b.Helper()
 	var lines []string
-	for l, err := range logs.Read(b.Context(), b.dir, name, logs.Options{}) {
+	for l, err := range logs.Read(b.Context(), b.dir, name, 0) {
 		if err != nil {
 			b.Fatal(err)
 		}

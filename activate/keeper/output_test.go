@@ -117,10 +117,10 @@ func smallLog(t testing.TB, size int64, files int) *logFile {
 	return l
 }
 
-func (l *logFile) read(t testing.TB, opts logs.Options) []logs.Line {
+func (l *logFile) read(t testing.TB, tail int) []logs.Line {
 	t.Helper()
 	var lines []logs.Line
-	for line, err := range logs.Read(context.Background(), filepath.Dir(l.path), "a", opts) {
+	for line, err := range logs.Read(context.Background(), filepath.Dir(l.path), "a", tail) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -151,7 +151,7 @@ func TestRotation(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, fi.Size(), err)
 		}
 	}
-	lines := l.read(t, logs.Options{})
+	lines := l.read(t, 0)
 	for i, line := range lines {
 		if want := fmt.Sprintf("line %d", n-len(lines)+i); line.Text != want {
 			t.Fatalf("record %d is %q, want %q", i, line.Text, want)
@@ -161,7 +161,7 @@ func TestRotation(t *testing.T) {
 		t.Errorf("only %d records left", len(lines))
 	}
 	for _, tail := range []int{1, 10, 29, 30, 31, 50, len(lines), n} {
-		got := l.read(t, logs.Options{Tail: tail})
+		got := l.read(t, tail)
 		if want := lines[max(0, len(lines)-tail):]; !slices.Equal(got, want) {
 			t.Errorf("tail %d: %d records, want %d", tail, len(got), len(want))
 		}
@@ -180,9 +180,9 @@ func TestTailAcrossChunks(t *testing.T) {
 			}
 		}
 		l.sync(time.Minute)
-		all := l.read(t, logs.Options{})
+		all := l.read(t, 0)
 		tail := rapid.IntRange(1, 50).Draw(rt, "tail")
-		if got := l.read(t, logs.Options{Tail: tail}); !slices.Equal(got, all[max(0, len(all)-tail):]) {
+		if got := l.read(t, tail); !slices.Equal(got, all[max(0, len(all)-tail):]) {
 			rt.Fatalf("tail %d of %d: got %d", tail, len(all), len(got))
 		}
 		l.close()
@@ -198,7 +198,7 @@ func TestATornRecordIsPassedOver(t *testing.T) {
 	l.append(time.Now(), 'o', false, []byte("after"))
 	l.sync(time.Minute)
 	var got []string
-	for _, line := range l.read(t, logs.Options{}) {
+	for _, line := range l.read(t, 0) {
 		got = append(got, line.Text)
 	}
 	if !slices.Equal(got, []string{"good", "to", "after"}) {
@@ -206,16 +206,21 @@ func TestATornRecordIsPassedOver(t *testing.T) {
 	}
 }
 
-func TestSince(t *testing.T) {
+func TestFollowBeginsAfterATime(t *testing.T) {
 	t.Parallel()
-	l := smallLog(t, 300, 3)
+	l := smallLog(t, 300_000, 3)
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	for i := range 20 {
+	for i := range 25_000 {
 		l.append(at.Add(time.Duration(i)*time.Second), 'o', false, []byte("x"))
 	}
 	l.sync(time.Minute)
-	if got := l.read(t, logs.Options{Since: at.Add(15 * time.Second)}); len(got) != 5 || !got[0].Time.Equal(at.Add(15*time.Second)) {
-		t.Fatalf("got %v", got)
+	for _, after := range []time.Duration{-1, 0, 7777, 9999, 10_000, 19_000, 24_998} {
+		for got, err := range logs.Follow(t.Context(), l.path, at.Add(after*time.Second)) {
+			if err != nil || !got.Time.Equal(at.Add((after+1)*time.Second)) {
+				t.Errorf("after second %d: %v, %v", after, got, err)
+			}
+			break
+		}
 	}
 }
 
@@ -229,7 +234,7 @@ func TestFollow(t *testing.T) {
 	got := make(chan string, n)
 	go func() {
 		defer close(got)
-		for line, err := range logs.Read(ctx, filepath.Dir(l.path), "a", logs.Options{Follow: true}) {
+		for line, err := range logs.Follow(ctx, l.path, time.Time{}) {
 			if err != nil {
 				got <- err.Error()
 				return
@@ -284,7 +289,7 @@ func TestSlowDiskDropsAndCounts(t *testing.T) {
 // counts returns the output records of a log and the sum of what its notes say is missing.
 func counts(t testing.TB, l *logFile) (written int, noted uint64) {
 	t.Helper()
-	for _, line := range l.read(t, logs.Options{}) {
+	for _, line := range l.read(t, 0) {
 		var n uint64
 		if line.Stream != 'k' {
 			written++
@@ -518,7 +523,7 @@ func TestLongLinesAreWhole(t *testing.T) {
 	b.start(b.sh("a", `for n in 16384 40000 300000; do head -c $n /dev/zero | tr '\0' x; echo; echo between >&2; done; printf 'so far'; sleep 1.5`))
 	b.exited("a")
 	var got []string
-	for l, err := range logs.Whole(logs.Read(t.Context(), b.dir, "a", logs.Options{}), false) {
+	for l, err := range logs.Whole(logs.Read(t.Context(), b.dir, "a", 0), false) {
 		if err != nil {
 			t.Fatal(err)
 		}

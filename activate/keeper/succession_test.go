@@ -140,7 +140,7 @@ func TestKeeperIsReplacedInPlace(t *testing.T) {
 			b.Errorf("the exit status came to nobody: %+v", st)
 		}
 		var got []string // a half is written by itself after a second
-		for l, err := range logs.Whole(logs.Read(b.Context(), b.dir, "talker", logs.Options{}), false) {
+		for l, err := range logs.Whole(logs.Read(b.Context(), b.dir, "talker", 0), false) {
 			if err != nil {
 				b.Fatal(err)
 			} else if l.Stream == 'o' {

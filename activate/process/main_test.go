@@ -207,7 +207,7 @@ func (r *rig) observed() []activate.Running {
 func (r *rig) output(in activate.Instance) string {
 	r.Helper()
 	var b strings.Builder
-	for l, err := range logs.Read(r.Context(), in.LogDir, in.LogName(), logs.Options{}) {
+	for l, err := range logs.Read(r.Context(), in.LogDir, in.LogName(), 0) {
 		if err != nil {
 			r.Fatal(err)
 		}

@@ -626,6 +626,9 @@ type LogLine struct {
 	Cut bool `json:"cut,omitempty"`
 	// Index is the Instance.Index of the replica that wrote the line, in a Compose project.
 	Index int `json:"index,omitempty"`
+	// Gap is "begins" when the lines of Node stop arriving, and "ends" before those that it has written meanwhile. Such a line has no text,
+	// and is sent only on request.
+	Gap string `json:"gap,omitempty"`
 }
 
 // Event is one line of GET /v1/events?tail=N&follow=1. Each node keeps a ring of its events; the answer merges them.

@@ -40,7 +40,9 @@ type LogQuery struct {
 	Since                 time.Time
 	// Unanswered is called before the first line if some nodes could not be asked. It may be nil.
 	Unanswered func(nodes []string)
-	Until      time.Time
+	// Gaps adds the lines that have LogLine.Gap set.
+	Gaps  bool
+	Until time.Time
 	// Grep is a regular expression: see CompileGrep. Tail counts the lines that match.
 	Grep string
 	// Brief shortens the keeper's lines about starts and ends, and leaves out those of jobs that succeed.
@@ -48,6 +50,31 @@ type LogQuery struct {
 	// Containers shows a Compose project as Docker does. Tail counts for each container, and the lines of replaced containers are left out.
 	// So are the keeper's lines about starts, and unless they arrive while following, those about ends.
 	Containers bool
+}
+
+// The values of LogLine.Gap.
+const (
+	GapBegins = "begins"
+	GapEnds   = "ends"
+)
+
+// LogPosition is a place in one stream of a log: a time, and how many lines with exactly that time have been seen.
+type LogPosition struct {
+	At    time.Time
+	Lines int
+}
+
+// Next returns the position after one more line.
+func (p LogPosition) Next(at time.Time) LogPosition {
+	if p.At.Equal(at) {
+		return LogPosition{at, p.Lines + 1}
+	}
+	return LogPosition{at, 1}
+}
+
+// IsAfter compares two positions in the same stream.
+func (p LogPosition) IsAfter(other LogPosition) bool {
+	return cmp.Or(p.At.Compare(other.At), p.Lines-other.Lines) > 0
 }
 
 // MaxGrep bounds LogQuery.Grep, in bytes.
@@ -113,7 +140,7 @@ func (c *Client) Watch(ctx context.Context, system string, intent uint64) iter.S
 // Logs streams log lines; with Follow until ctx ends.
 func (c *Client) Logs(ctx context.Context, query LogQuery) iter.Seq2[LogLine, error] {
 	q := encodeQuery(url.Values{"tail": {tailText(query.Tail)}}, map[string]any{"system": query.System, "service": query.Service, "node": query.Node,
-		"grep": query.Grep, "follow": query.Follow, "brief": query.Brief, "containers": query.Containers, "since": query.Since, "until": query.Until})
+		"grep": query.Grep, "follow": query.Follow, "brief": query.Brief, "containers": query.Containers, "gaps": query.Gaps, "since": query.Since, "until": query.Until})
 	return stream(ctx, c, http.MethodGet, "/v1/logs?"+q, nil, unless[LogLine](query.Follow), query.Unanswered)
 }
 

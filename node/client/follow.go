@@ -15,17 +15,31 @@ import (
 // nodes' clocks may be behind.
 const logResumeOverlap = 2 * time.Minute
 
-// Logs is like API.Logs. With a login, a followed log continues through another manager if the current one fails.
+// Logs is like API.Logs. A followed log continues when the node's agent is back, and with a login, through another manager.
 func (c *Client) Logs(ctx context.Context, query api.LogQuery) iter.Seq2[api.LogLine, error] {
-	first := c.API.Logs(ctx, query)
-	if !query.Follow || c.Login() == nil {
-		return first
-	}
-	return followStream(ctx, c, first, func(since time.Time) iter.Seq2[api.LogLine, error] {
-		query.Tail, query.Since = -1, since
+	if !query.Follow {
 		return c.API.Logs(ctx, query)
-	}, func(l api.LogLine) (string, time.Time) {
-		return fmt.Sprint(l.Node, " ", l.Service, " ", l.Index, " ", l.Stream), l.At
+	}
+	missingSince := map[string]time.Time{}
+	resume := func(since time.Time) (iter.Seq2[api.LogLine, error], time.Time) {
+		for _, at := range missingSince { // the lines of such a node are older than the newest of the others
+			if at = at.Add(-logResumeOverlap); at.Before(since) {
+				since = at
+			}
+		}
+		query.Tail, query.Since = -1, since
+		return c.API.Logs(ctx, query), since
+	}
+	return followStream(ctx, c, c.API.Logs(ctx, query), resume, func(l api.LogLine) (string, time.Time) {
+		switch l.Gap {
+		case "":
+			return fmt.Sprint(l.Node, " ", l.Service, " ", l.Index, " ", l.Stream), l.At
+		case api.GapBegins:
+			missingSince[l.Node] = cmp.Or(missingSince[l.Node], l.At)
+		default:
+			delete(missingSince, l.Node)
+		}
+		return "", time.Time{}
 	})
 }
 
@@ -35,9 +49,9 @@ func (c *Client) Events(ctx context.Context, query api.EventQuery) iter.Seq2[api
 	if !query.Follow || c.Login() == nil {
 		return first
 	}
-	return followStream(ctx, c, first, func(time.Time) iter.Seq2[api.Event, error] {
+	return followStream(ctx, c, first, func(since time.Time) (iter.Seq2[api.Event, error], time.Time) {
 		query.Tail = -1
-		return c.API.Events(ctx, query)
+		return c.API.Events(ctx, query), since
 	}, func(e api.Event) (string, time.Time) { return e.Node, e.At })
 }
 
@@ -61,8 +75,8 @@ func (c *Client) reconnect(ctx context.Context) bool {
 }
 
 // followStream yields the items of a stream. If the stream breaks, it resumes with an overlapping stream, and skips the items that it has already
-// yielded. The items from each source must be ordered by time.
-func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, error], resume func(since time.Time) iter.Seq2[T, error],
+// yielded. The items from each source must be ordered by time. An item without a time is always yielded. resume may begin earlier than it is asked to.
+func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, error], resume func(since time.Time) (_ iter.Seq2[T, error], from time.Time),
 	origin func(T) (source string, at time.Time)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
@@ -70,26 +84,35 @@ func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, erro
 			yield(none, err)
 			return
 		}
-		shown, since := map[string]logPosition{}, time.Now()
+		shown, since := map[string]api.LogPosition{}, time.Now()
 		var floor time.Time // the start time of the current stream; zero for the first
-		for again := c.newBackoff(nodeReconnectTimeout); ; floor, items = since, resume(since) {
+		oldest := since     // older items were not asked for
+		for again := c.newBackoff(nodeReconnectTimeout); ; items, floor = resume(since) {
 			var broken error
-			before, read, opened := maps.Clone(shown), map[string]logPosition{}, time.Now()
+			before, read, opened := maps.Clone(shown), map[string]api.LogPosition{}, time.Now()
 			for item, err := range items {
 				if broken = err; err != nil {
 					break
 				}
 				source, at := origin(item)
-				place := read[source].next(at)
-				if read[source] = place; at.Before(floor) || !place.isAfter(before[source]) {
+				if at.IsZero() {
+					if !yield(item, nil) {
+						return
+					}
+					continue
+				}
+				place := read[source].Next(at)
+				if read[source] = place; at.Before(floor) || !floor.IsZero() && at.Before(oldest) || !place.IsAfter(before[source]) {
 					continue
 				}
 				if len(shown) == 0 {
-					since = at
+					if since = at; at.Before(oldest) {
+						oldest = at
+					}
 				} else if at.Sub(since) > logResumeOverlap {
 					since = at.Add(-logResumeOverlap)
 				}
-				if place.isAfter(shown[source]) {
+				if place.IsAfter(shown[source]) {
 					shown[source] = place
 				}
 				if !yield(item, nil) {
@@ -103,18 +126,7 @@ func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, erro
 				yield(none, cmp.Or(ctx.Err(), broken))
 				return
 			}
-			c.showNote("The connection was lost, and has been restored to a manager node.")
+			c.showNote("The connection was lost, and has been restored.")
 		}
 	}
-}
-
-func (p logPosition) next(at time.Time) logPosition {
-	if p.at.Equal(at) {
-		return logPosition{at, p.lines + 1}
-	}
-	return logPosition{at, 1}
-}
-
-func (p logPosition) isAfter(other logPosition) bool {
-	return cmp.Or(p.at.Compare(other.at), p.lines-other.lines) > 0
 }

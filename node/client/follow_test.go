@@ -28,7 +28,9 @@ func TestFollowRepeatsAndLosesNothing(t *testing.T) {
 		}
 	}
 	c := &Client{API: api.NewClientWithTransport("", livingNode{})}
-	resume := func(time.Time) iter.Seq2[string, error] { return stream("a1 c1 a2 b3 b4 c4 a5 a5+ a6", api.CodeDenied) }
+	resume := func(since time.Time) (iter.Seq2[string, error], time.Time) {
+		return stream("a1 c1 a2 b3 b4 c4 a5 a5+ a6", api.CodeDenied), since
+	}
 	origin := func(item string) (string, time.Time) { return item[:1], time.Unix(int64(item[1]), 0) }
 	var got []string
 	for item, err := range followStream(t.Context(), c, stream("a2 b3 a5", api.CodeUnreachable), resume, origin) {

@@ -53,13 +53,7 @@ func jobRunOutcome(status api.Status, job string, generation uint64) (string, er
 
 type logCursor struct {
 	since   time.Time // all log lines before this time were already forwarded
-	streams map[string]logPosition
-}
-
-// logPosition is a position in a log stream: a timestamp, and the number of lines seen with exactly that timestamp.
-type logPosition struct {
-	at    time.Time
-	lines int
+	streams map[string]api.LogPosition
 }
 
 // maxStdoutStderrLag is how far stdout and stderr may lag behind each other in a log.
@@ -77,16 +71,16 @@ func (c *Client) jobLogEndTime(ctx context.Context, system, job string) (end tim
 
 func (c *Client) forwardJobOutput(ctx context.Context, d *Deployment) error {
 	if d.output.streams == nil {
-		d.output.streams = map[string]logPosition{"stdout": {}, "stderr": {}}
+		d.output.streams = map[string]api.LogPosition{"stdout": {}, "stderr": {}}
 	}
-	read := map[string]logPosition{}
+	read := map[string]api.LogPosition{}
 	for line, err := range c.API.Logs(ctx, api.LogQuery{System: d.System, Service: d.Services[0], Tail: -1, Since: d.output.since}) {
 		if err != nil {
 			return err
 		}
-		place := read[line.Stream].next(line.At)
+		place := read[line.Stream].Next(line.At)
 		read[line.Stream] = place
-		if shown, wanted := d.output.streams[line.Stream]; !wanted || !place.isAfter(shown) {
+		if shown, wanted := d.output.streams[line.Stream]; !wanted || !place.IsAfter(shown) {
 			continue
 		}
 		c.Progress.Output(line)

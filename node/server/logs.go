@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -28,7 +27,7 @@ type logQuery struct {
 	system, service, node string
 	tail                  int
 	follow, brief         bool
-	containers            bool // see api.LogQuery
+	containers, gaps      bool // see api.LogQuery
 	index                 int  // of the replica whose log on this node is read
 	since, until          time.Time
 	grep                  string
@@ -38,7 +37,7 @@ type logQuery struct {
 func parseLogQuery(r *http.Request) (logQuery, error) {
 	v := r.URL.Query()
 	q := logQuery{system: cluster.SystemOf(v.Get("system")), service: v.Get("service"), node: v.Get("node"), follow: v.Get("follow") != "", brief: v.Get("brief") != ""}
-	q.containers = v.Get("containers") != ""
+	q.containers, q.gaps = v.Get("containers") != "", v.Get("gaps") != ""
 	var err error
 	if q.tail, err = intParam(r, "tail", 100); err != nil {
 		return q, err
@@ -145,9 +144,9 @@ func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q l
 	default:
 		all = slices.Values(lastLines(all, q.tail))
 	}
-	if slices.Sort(missing); len(missing) > 0 {
-		w.Header().Set(api.UnansweredHeader, strings.Join(missing, ","))
-		missing = nil
+	unanswered := slices.Sorted(slices.Values(missing))
+	if missing = nil; len(unanswered) > 0 {
+		w.Header().Set(api.UnansweredHeader, strings.Join(unanswered, ","))
 	}
 	out := newLines(w)
 	switch err := sendAllLines(out, all); {
@@ -155,7 +154,7 @@ func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q l
 	case len(missing) > 0: // too late for the header
 		_ = out.send(map[string]*api.Error{"error": {Code: api.CodeFailed, Message: "the log stream from " + strings.Join(missing, ", ") + " was interrupted", Hint: "Try again."}})
 	case q.follow:
-		n.followLogs(ctx, out, q, seen)
+		n.followLogs(ctx, out, q, seen, unanswered)
 	}
 }
 
@@ -233,7 +232,7 @@ const logIsFullText = "older lines may be missing, because the log has reached i
 // readLines passes on the lines of the newest records, or of all if records is 0. It returns how many records there were.
 func (n *streams) readLines(ctx context.Context, q logQuery, records int, take func(api.LogLine) bool) (read int) {
 	dir := agent.LogDir(n.dir, q.system)
-	log := logs.Read(ctx, dir, q.logName(), logs.Options{Tail: records})
+	log := logs.Read(ctx, dir, q.logName(), records)
 	counted := func(yield func(logs.Line, error) bool) {
 		for line, err := range log {
 			read++
@@ -270,13 +269,15 @@ func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery
 		_ = sendAllLines(out, n.localLogLines(r.Context(), q)) // the asking node notices a broken answer
 		return
 	}
-	n.followLocalLogs(r.Context(), q, streamCursorOfRequest(r), func(l api.LogLine) error { return out.send(l) })
+	start := logStartOfRequest(r)
+	if w.Header().Set(followsAfterHeader, start.after.Format(time.RFC3339Nano)); out.rc.Flush() == nil {
+		n.followLocalLogs(r.Context(), q, start, func(l api.LogLine) error { return out.send(l) })
+	}
 }
 
 // followService passes on the lines of one log after a time.
 func (n *streams) followService(ctx context.Context, q logQuery, after time.Time, send func(api.LogLine) error) {
-	const lookBack = 10_000 // records that may be written while the end of the log is sought
-	log := logs.Read(ctx, agent.LogDir(n.dir, q.system), q.logName(), logs.Options{Tail: lookBack, Since: after, Follow: true})
+	log := logs.Follow(ctx, logs.Path(agent.LogDir(n.dir, q.system), q.logName()), after.Add(-maxLogDisorder)) // a long line may begin before after, and end later
 	for line, err := range logs.Whole(log, true) {
 		if err != nil {
 			return
@@ -287,33 +288,6 @@ func (n *streams) followService(ctx context.Context, q logQuery, after time.Time
 		}
 		if shown && line.Time.After(after) && q.matches(line.Time, line.Text) && send(n.apiLine(q, line)) != nil {
 			return
-		}
-	}
-}
-
-func (n *streams) followLogs(ctx context.Context, out *lines, q logQuery, seen *streamCursors) {
-	merged := make(chan api.LogLine, 64)
-	q.tail = 0
-	go n.followLocalLogs(ctx, q, seen.cursorOfNode(n.cluster.Name), func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
-	go n.followPeers(ctx, seen.resumeCall(callLogs, q.values()), func(node string, b []byte) {
-		var l api.LogLine
-		if json.Unmarshal(b, &l) == nil && q.matches(l.At, l.Text) {
-			l.Node = node
-			seen.advance(node, l.At)
-			_ = sendOrDone(ctx, merged, l)
-		}
-	})
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case l := <-merged:
-			if q.node != "" && l.Node != q.node {
-				continue
-			}
-			if out.send(l) != nil {
-				return
-			}
 		}
 	}
 }

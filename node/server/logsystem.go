@@ -79,16 +79,15 @@ func (n *streams) localLogLines(ctx context.Context, q logQuery) logLines {
 	return func(yield func(api.LogLine) bool) { slices.Values(lastLines(mergeLogs(all), q.tail))(yield) }
 }
 
-// followLocalLogs sends this node's log lines after the cursor's time, or from now on if it is zero. Several goroutines may call send.
-func (n *streams) followLocalLogs(ctx context.Context, q logQuery, cursor time.Time, send func(api.LogLine) error) {
-	after := streamResumeTime(cursor, time.Now())
+// followLocalLogs sends this node's log lines from start on. Several goroutines may call send.
+func (n *streams) followLocalLogs(ctx context.Context, q logQuery, start logStart, send func(api.LogLine) error) {
 	var followers sync.WaitGroup
 	defer followers.Wait()
 	for followed := map[string]bool{}; ctx.Err() == nil; wait.For(ctx, newLogScanInterval) {
 		for _, one := range n.localLogs(q) {
 			if !followed[one.logName()] {
 				followed[one.logName()] = true
-				followers.Go(func() { n.followService(ctx, one, after, send) })
+				followers.Go(func() { n.followService(ctx, one, start.of(one.logName()), send) })
 			}
 		}
 	}

@@ -109,7 +109,8 @@ func (n *Server) statusRoutes() []route.Route {
 			tailParam, route.Query[time.Time]("since", "Only the lines from this time on."), route.Query[time.Time]("until", "Only the lines up to this time."),
 			route.Query[string]("grep", "Only the lines that match this regular expression (RE2). It ignores case unless it has a capital letter."),
 			route.Query[bool]("brief", "Shorten the lines that report process starts and exits, and omit them for jobs that succeed."),
-			route.Query[bool]("containers", "Show a Compose project as Docker does: only the output of its present containers, with `tail` lines of each."), followParam, unansweredHeader},
+			route.Query[bool]("containers", "Show a Compose project as Docker does: only the output of its present containers, with `tail` lines of each."),
+			route.Query[bool]("gaps", "While following, also send a line with `gap` when a node stops answering, and when it is back."), followParam, unansweredHeader},
 		Answer: route.Stream[api.LogLine]().OrError(),
 	}, {
 		Pattern: "GET /v1/events", Right: access.See, OfNoSystem: true, Handler: n.streams.merge(callEvents, n.streams.events),

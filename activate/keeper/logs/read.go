@@ -11,52 +11,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
-	"time"
-
-	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// followEvery is how often a followed log is polled.
-const followEvery = 100 * time.Millisecond
-
-// Options choose what Read yields.
-type Options struct {
-	Tail   int       // begin with the last Tail records; 0: with the first
-	Since  time.Time // nothing older; zero: no limit
-	Follow bool      // go on with what is written later, until ctx ends
-}
-
-// Read yields the records of the log dir/name, oldest first, across its rotated files. It needs no keeper. A log
-// that does not exist is empty. Lines that are no records are passed over. A follower that is so slow that a file is
-// rotated away before it was read misses that file.
-func Read(ctx context.Context, dir, name string, opts Options) iter.Seq2[Line, error] {
+// Read yields the last records of the log dir/name, or all if tail is 0, oldest first, across its rotated files. It needs no keeper. A log
+// that does not exist is empty. Lines that are no records are passed over.
+func Read(ctx context.Context, dir, name string, tail int) iter.Seq2[Line, error] {
 	return func(yield func(Line, error) bool) {
-		r := &logReader{path: Path(dir, name)}
-		defer r.close()
-		if err := r.seek(opts.Tail); err != nil {
-			yield(Line{}, err)
-			return
-		}
-		for {
-			l, err := r.next()
-			switch {
-			case err == nil && l.Time.Before(opts.Since):
-			case err == nil:
-				if !yield(l, nil) {
-					return
-				}
-			case !errors.Is(err, io.EOF):
-				yield(Line{}, err)
-				return
-			case !opts.Follow:
-				return
-			default:
-				wait.For(ctx, followEvery)
-			}
-			if ctx.Err() != nil {
-				return
-			}
-		}
+		Tail(Path(dir, name), tail)(func(l Line, err error) bool { return yield(l, err) && ctx.Err() == nil })
 	}
 }
 

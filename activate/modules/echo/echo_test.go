@@ -60,7 +60,7 @@ func TestItSaysWhatIsAsked(t *testing.T) {
 		t.Errorf("after the end there is %+v, %v", all, err)
 	}
 	var said []string
-	for line, err := range logs.Read(t.Context(), in.LogDir, in.Service, logs.Options{Tail: 100}) {
+	for line, err := range logs.Read(t.Context(), in.LogDir, in.Service, 100) {
 		if err != nil {
 			t.Fatal(err)
 		}
