@@ -90,6 +90,8 @@ type Node struct {
 	known   func() *state.State // the newest committed State: raft's, or the journal's
 	rebuild *rebuild.Rebuilder
 
+	logShipping logShipping
+
 	cluster  *cluster.Client
 	deployer *change.Deployer
 	managers
@@ -396,11 +398,12 @@ func (n *Node) openAgent(context.Context) error {
 		return err
 	}
 	n.states = data.New(data.Config{Node: n.id.ID, Objects: n.store, Keys: n.vault, Fetch: n.content.FetchSnapshot, Send: n.sendObjects, MakeRoom: n.content.MakeRoom, Stages: n.dir.join("stage"), Log: n.log})
+	n.logShipping = n.newLogShipping()
 	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.allowed,
 		Leader: n.fsm.Leader, SoleVoter: n.soleVoter, Sick: n.disk.Sick, ProposeAround: n.fsm.ProposeAround, NewerState: n.rebuild.Newer, Routes: n.network, Probe: n.mesh.Probe, MeshAddresses: n.mesh.Addresses,
 		Replica: journalBackedReplica{n.cluster.Replica, n.known}, Keeper: n.keeper, Chores: n.chores, States: n.states, Objects: n.store, Keys: n.vault, Peers: n.peers, Log: n.log,
 		FetchProcessImage: n.content.UnpackForProcess, EvictPackages: n.content.EvictPackages, PackageFiles: n.content.Files,
-		Emit: n.emit, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
+		Emit: n.emit, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault, LogShipping: n.logShipping,
 		Replace: func(ctx context.Context, r state.Instance, why string) error {
 			return n.deployer.Replace(ctx, r, why)
 		},
@@ -436,6 +439,7 @@ func (n *Node) serve(told context.Context) error {
 			run(loop)
 		}
 		run(n.agent.Run)
+		run(n.logShipping.run)
 		run(n.network.Run)
 		run(func(ctx context.Context) error { return n.relay.Run(ctx, n.mesh.Listener(mesh.ProtoProxy)) })
 		run(n.content.Run)

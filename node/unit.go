@@ -40,6 +40,8 @@ Delegate=yes
 LimitNOFILE=1048576
 TasksMax=infinity
 OOMScoreAdjust=-500
+# The agent writes the lines of all services with the log driver journald, and limits each of them itself.
+LogRateLimitIntervalSec=0
 
 [Install]
 WantedBy=multi-user.target

@@ -18,6 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/net/address"
 	"github.com/isonomia-mesh/isonomia/internal/linux/feature"
 	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // drainPatience is how long an ended start waits for its remaining output, and then again for the disk.
@@ -120,6 +121,9 @@ func (k *keeper) launch(spec Spec, log *logFile) (_ *instance, err error) {
 		return nil, err
 	}
 	in.out.say("%s", in.began())
+	if in.out.discards = spec.discardsOutput(); in.out.discards {
+		in.out.say("the output is not kept, because the log driver is none")
+	}
 	in.out.pump()
 	k.minders.Go(func() { k.mind(in, exit) })
 	return in, nil
@@ -283,6 +287,8 @@ func (in *instance) stop(grace time.Duration) {
 		}
 	}
 }
+
+func (s Spec) discardsOutput() bool { return s.Launch.Logging.Driver == state.LogNone }
 
 // began returns the log line that marks the beginning of this start.
 func (in *instance) began() string { return fmt.Sprintf("started %s as pid %d", in.spec.ID, in.pid) }

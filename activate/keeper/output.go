@@ -30,10 +30,11 @@ var readBuffers = sync.Pool{New: func() any { b := make([]byte, readSize); retur
 
 // output copies the output of one start from its two pipes to its log.
 type output struct {
-	log   *logFile
-	pumps sync.WaitGroup
-	ends  [2]*os.File // read ends of stdout and stderr
-	cut   [2]splitter // the unfinished line of each
+	log      *logFile
+	discards bool // the program's own lines are not kept
+	pumps    sync.WaitGroup
+	ends     [2]*os.File // read ends of stdout and stderr
+	cut      [2]splitter // the unfinished line of each
 
 	mu      sync.Mutex // guards what follows; taken before log's
 	streams [2]stream
@@ -167,6 +168,9 @@ func readBy(f syscall.Conn, read func(fd int, buf []byte) (int, error), take fun
 
 // line writes one record of stream i, or counts it and returns false.
 func (o *output) line(now time.Time, i int, cut bool, text []byte) bool {
+	if o.discards {
+		return true
+	}
 	s, a := &o.streams[i], o.log.allowance.Load()
 	s.bucket.resize(float64(a.Rate), float64(a.Burst))
 	if s.bucket.take(now) {

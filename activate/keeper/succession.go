@@ -422,7 +422,7 @@ func (k *keeper) adopt(b bequest) error {
 	in.out = newOutput(k.useLog(path))
 	k.instances[b.Spec.ID] = in
 	k.mu.Unlock()
-	in.out.dropped = b.Dropped
+	in.out.dropped, in.out.discards = b.Dropped, b.Spec.discardsOutput()
 	var failed error
 	for i, fd := range b.Output {
 		in.out.ends[i], in.out.cut[i] = os.NewFile(uintptr(fd), "output"), splitter{partial: b.Cut[i], open: b.Open[i]}

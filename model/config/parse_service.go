@@ -518,6 +518,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	p.readCreatePathsAttribute(d, c)
 	p.readContainerAccess(d, c)
 	p.read.readRestartAndNotifyAccess(d, c)
+	d.Run.Launch.Logging = p.read.readLogging(c)
 	d.Run.Launch.Tasks = p.read.intOf(c.has("tasks"), 1, 1<<22, 0)
 	d.Run.Launch.Tmp = p.read.oneOf(c.has("tmp"), []string{state.TmpPrivate, state.TmpShared}, "", "tmp cannot be %q")
 	if name, ok := p.read.stringOf(c.has("stop_signal"), "SIGQUIT"); ok {

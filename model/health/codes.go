@@ -64,6 +64,9 @@ const (
 	InstanceUnhealthy Code = "instance_unhealthy"
 	// An instance or a job has failed and is no longer being restarted, or the last start of a sleeping (on-demand) service failed.
 	InstanceFailed Code = "instance_failed"
+	// The [log driver](LOGS.md) of an instance cannot reach its receiver, or has dropped lines in the last 10 minutes. The service keeps running,
+	// and its lines wait in the node's log files. Repair the receiver, or deploy another address.
+	LogsUnsent Code = "logs_unsent"
 	// Three processes of a service were killed within ten minutes for exceeding the service's memory limit, most recently in the last 90
 	// seconds. Raise the limit, or run fewer worker processes.
 	MemoryLimitHit Code = "memory_limit_hit"

@@ -27,7 +27,7 @@ var defaultSeverities = map[Code]Severity{
 	NoQuorum: Critical, QuorumAtRisk: Warning, SingleVoter: Info,
 	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, ServiceFillsDisk: Critical, DiskFilling: Warning, NodeFaulty: Critical, ClockOffset: Warning,
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
-	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, PortUnanswered: Warning, NodesUnequipped: Info,
+	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, LogsUnsent: Warning, PortUnanswered: Warning, NodesUnequipped: Info,
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,
 	ArchiveStuck: Warning, ArchiveGap: Warning, CollationChanged: Warning, PrimaryFailing: Critical, CommitsLost: Critical,
 	MirrorFilling: Warning, MirrorDiffers: Critical, MirrorUncompared: Warning, DataLost: Critical, WritesLost: Warning,
@@ -126,6 +126,8 @@ type Instance struct {
 	Started   time.Time
 	// SnapshotFailure is why the scheduled snapshot that is due could not be taken.
 	SnapshotFailure string
+	// LogTrouble is why the instance's log lines do not reach their receiver.
+	LogTrouble string
 	// Progressing is true if the instance is slow to start because it is working on its data.
 	Progressing bool
 	// TimesOut is true if the instance's health check times out, rather than returning an error.

@@ -79,6 +79,9 @@ func (e *problemChecker) checkInstance(r *state.Instance) {
 		e.addProblem(Problem{Code: code, System: r.System, Service: r.Service, Node: node, Subject: subject, Since: since, timesOut: seen.TimesOut,
 			Message: withReason(r.Label()+" on "+node+" "+what, why), Hint: logsHint(r.InstanceSpec, node)})
 	}
+	if seen.LogTrouble != "" && !r.Obsolete {
+		add(LogsUnsent, time.Time{}, "cannot send its log", seen.LogTrouble)
+	}
 	switch {
 	case r.Obsolete || r.Halted != "":
 	case r.Phase == state.Failed:

@@ -133,6 +133,7 @@ func hasData(r state.InstanceSpec) bool {
 func containerIdentity(r state.InstanceSpec) state.InstanceSpec {
 	spec := r.Spec
 	spec.Restarted, spec.Host, spec.Timeline, spec.Launch.Container.Layer = 0, "", "", ""
+	spec.Launch.Logging = state.Logging{} // release cb9a0d2 ignored it, so an unchanged Compose file may bring it
 	spec.UID, spec.IDs, spec.Ports = 0, nil, maps.Clone(spec.Ports)
 	if r.PerNode { // a container stays the same when its service gets replicas, or loses them
 		spec.Env = maps.Clone(spec.Env)

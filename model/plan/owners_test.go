@@ -98,6 +98,10 @@ type sharingCase struct{ bob, ann, needs string }
 
 const onNoNode = "instances = \"all\"\nconstraint {\n attribute = \"later\"\n value = \"yes\"\n}"
 
+func withSyslog(address string) string {
+	return containerWith("", "log_driver = \"syslog\"\nlog_options = { syslog-address = \""+address+"\" }")
+}
+
 // sharingRules has examples for each attribute and setting with which a model can name something that belongs to others.
 var sharingRules = map[string][]sharingCase{
 	"run.mounts": {
@@ -118,6 +122,13 @@ var sharingRules = map[string][]sharingCase{
 		{"", withHostPath("/etc/cron.d:/m"), "all"},
 		{"", withHostPath("/etc/passwd:/m"), "all"},
 		{"", withHostPath("/proc:/host/proc:ro"), "all"},
+	},
+	"run.log_options": {
+		{"", withSyslog("tcp://logs.example.org:5000"), ""},
+		{"", withSyslog("udp://127.0.0.1"), ""},
+		{"", withSyslog("tcp://127.0.0.1:5000"), "all"},
+		{"", withSyslog("unix:///dev/log"), ""},
+		{"", withSyslog("unix:///run/bob/app.sock"), "all"},
 	},
 	"run.devices": {
 		{containerWith("", `devices = ["/dev/dri"]`), containerWith("", `devices = ["/dev/dri/card0:r"]`), "bob"},
@@ -216,7 +227,7 @@ var namesNothingOutside = map[string]string{
 	"build":   "env timeout network",
 	"port":    "NAME expose listen protocol to accept at_once",
 	"run": "entrypoint env templates secrets secret_versions drop_capabilities no_new_privileges local_time init read_only shm_size memory_limit cores_limit sysctls ulimits tty " +
-		"stop_signal grace start_deadline restart notify_access umask tasks domainname dns_search dns_options",
+		"stop_signal grace start_deadline restart notify_access log_driver umask tasks domainname dns_search dns_options",
 	"provides_container": "TYPE",
 	"update":             "order steady drain compare at_once lock_deadline",
 	"on_demand":          "idle min_uptime max_age max_memory on_idle schedule every time_zone overlap",

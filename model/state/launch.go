@@ -54,6 +54,8 @@ type Launch struct {
 	Database Engine `cbor:"45,keyasint,omitempty" json:"database,omitempty"`
 	// Supervision is zero for a program that is meant to run for ever. Since Version 9.
 	Supervision Supervision `cbor:"40,keyasint,omitzero" json:"supervision,omitzero"`
+	// Logging is zero if the output only goes to the node's log files. Since Version 25.
+	Logging Logging `cbor:"60,keyasint,omitzero" json:"logging,omitzero"`
 }
 
 // OwnPorts returns Own as a map from port names to numbers.

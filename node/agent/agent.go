@@ -87,15 +87,16 @@ type Config struct {
 	Name     string // and its name
 	Program  string // the path of this program, for the keeper
 	// Allowed lists the extra rights that services may get on this node.
-	Allowed rights.Source
-	Secrets Secrets
-	Replica Replica
-	Keeper  *keeper.Client
-	Chores  *chores.Set
-	States  *data.Store // of services
-	Peers   *rpc.Client
-	Routes  Routes // optional
-	Log     *slog.Logger
+	Allowed     rights.Source
+	Secrets     Secrets
+	Replica     Replica
+	Keeper      *keeper.Client
+	Chores      *chores.Set
+	States      *data.Store // of services
+	Peers       *rpc.Client
+	Routes      Routes      // optional
+	LogShipping LogShipping // optional
+	Log         *slog.Logger
 	// Objects and Keys are those of States. Without them, databases in images are verified only as files.
 	Objects *snapshotstore.Store
 	Keys    data.Keys
@@ -465,6 +466,7 @@ func (a *Agent) Observed() map[string]Observation {
 	a.comparisons.addWarnings(all)
 	a.instances.addStartWarnings(s, all)
 	a.instances.markUnchecked(s, all)
+	a.observeLogShipping(s, all)
 	a.instances.observeChangedContainerFiles(s, all)
 	for key, r := range s.Instances.Refs(a.cfg.Node + "/") {
 		if ob := all[key]; !r.Obsolete && (!ob.Running || leases.Lapsed > 0) && !reconcile.MayRun(s, r.InstanceSpec, leases) {

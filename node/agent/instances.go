@@ -117,8 +117,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 	i.setAllowedDevices(&in.Spec)
 	in.Spec.ServicesOnly, in.Spec.Addresses = s.ServicesOnly(r), s.ContainerAddresses(r)
 	in.Spec.Published = routing.IsPublished(s, r.System, r.Service)
-	deployed, _ := query.LastModel(s, r.System)
-	in.Spec.OfCompose = query.IsComposeProject(deployed.Source)
+	in.Spec.OfCompose = isOfCompose(s, r)
 	in.ManagedServer = r.Guest != "" && s.Policy(r.System, r.Guest).Managed
 	if in.Carried = r.Server() != ""; r.Replicates {
 		in.Commits = state.CommitRuleOf(s, r.CustodyKey(), r.Node)

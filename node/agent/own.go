@@ -441,6 +441,8 @@ type Observation struct {
 	LastExit api.Exit `json:"last_exit,omitzero"`
 	// SnapshotFailure is why the scheduled snapshot that is due could not be taken.
 	SnapshotFailure string `json:"snapshot_failure,omitempty"`
+	// LogTrouble is why its log lines do not reach their receiver.
+	LogTrouble string `json:"log_trouble,omitempty"`
 	// StartWarning is what was wrong with the visit at its start.
 	StartWarning string `json:"start_warning,omitempty"`
 	// SkippedSnapshots has the parts of StartWarning that tell of a skipped snapshot, by the service of the data.

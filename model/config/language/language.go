@@ -130,6 +130,8 @@ var Blocks = byName(
 		{"start_deadline", "how long the service may take to become ready. A program that exits during that time is started again, with growing delays", `"5m"`, "`\"30s\"`"},
 		{"restart", "whether the program is [started again](#when-a-program-exits) after it exits: `\"no\"`, `\"on-failure\"`, `\"on-failure:N\"` or `\"always\"`", `"on-failure"`, "the program is always restarted, and every exit is treated as a failure"},
 		{"notify_access", "which processes may report the service's status with [sd_notify](#sd_notify): `\"none\"`, `\"main\"`, `\"all\"` or `\"auto\"`", `"main"`, "`\"auto\"`"},
+		{"log_driver", "`\"journald\"` or `\"syslog\"`: the node also [sends the program's output there](../appendix/LOGS.md). `\"none\"`: the output is not kept", `"syslog"`, "`\"local\"`"},
+		{"log_options", "the [options](../appendix/LOGS.md#options) of `log_driver`", `{ syslog-address = "tcp://logs.example.org:514" }`, "none"},
 		{"umask", "mask for the files that the program creates, as octal digits. The example hides them from other users", `"0027"`, "`\"0022\"`"},
 		{"tasks", "the maximum number of processes and threads of the service", `10000`, "4096"},
 		{"tmp", "`\"private\"`: `/tmp` and `/var/tmp` lead to the service's own `TMPDIR`. `\"shared\"`: the service uses the node's `/tmp` and `/var/tmp`", `"shared"`, "`\"private\"`, unless `command`, `env`, `dir` or the health check names a path in `/tmp` or `/var/tmp`"},

@@ -417,6 +417,10 @@ func (p *Plan) describeKnownFieldChanges(s *state.State, a, b state.InstanceSpec
 		add("its volumes or mounts changed")
 		x.Launch.Binds = y.Launch.Binds
 	}
+	if x.Launch.Logging != y.Launch.Logging {
+		add("its log driver changed")
+		x.Launch.Logging = y.Launch.Logging
+	}
 	isRecreated := x.Launch.Container.Layer != y.Launch.Container.Layer
 	x.Launch.Container.Layer = y.Launch.Container.Layer
 	if x.User != y.User || x.UID != y.UID || x.Dir != y.Dir || x.Grace != y.Grace || x.StartWait != y.StartWait || x.Launch != y.Launch || a.Managed != b.Managed {

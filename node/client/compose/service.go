@@ -170,6 +170,7 @@ func (t *translator) writeProcessSettings(s *service) {
 		t.writeAttribute(s.at.withKeys("umask"), "umask", fmt.Sprintf("%04o", *s.Umask))
 	}
 	t.writeStopSettings(s)
+	t.writeLogging(s)
 	if !s.isJob && !s.extension.has("on_demand") {
 		t.writeAttribute(t.pathOfKeyOrAlternative(s, "restart", "deploy", "restart_policy"), "restart", t.restartPolicy(s))
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/monitor/logship"
 	"github.com/isonomia-mesh/isonomia/node/monitor/usage"
 	"github.com/isonomia-mesh/isonomia/node/net/proxy"
 	"github.com/isonomia-mesh/isonomia/raftfsm"
@@ -21,6 +22,7 @@ type Node struct {
 	Peers       []Peer
 	Store       snapshotstore.Stats
 	Proxy       proxy.Stats
+	Logs        map[logship.Log]logship.Report
 }
 
 // Peer describes this node's connection to another member.
@@ -33,6 +35,7 @@ type Peer struct {
 func (n *Node) collect(c *collector) {
 	c.defineMetric("build_info", "Always 1.", "version", "goversion")(1, n.Version, runtime.Version())
 	n.collectServices(c)
+	n.collectLogShipping(c)
 	n.collectMachine(c)
 	n.collectRaft(c)
 	n.collectPeerConnectionMetrics(c)
@@ -68,6 +71,22 @@ func (n *Node) collectServices(c *collector) {
 			received.addIfKnown(t.Received, labels...)
 			sent.addIfKnown(t.Sent, labels...)
 		}
+	}
+}
+
+func (n *Node) collectLogShipping(c *collector) {
+	var (
+		sent    = c.defineMetric("service_log_lines_sent_total", "Number of the service's log lines that the node has sent to the journal or to syslog.", labelSystem, labelService)
+		dropped = c.defineMetric("service_log_lines_dropped_total", "Number of the service's log lines that were dropped before they could be sent.", labelSystem, labelService)
+	)
+	sums := map[[2]string]logship.Report{} // each replica has a log of its own
+	for log, r := range n.Logs {
+		name := [2]string{log.System, r.Service}
+		sums[name] = logship.Report{Sent: sums[name].Sent + r.Sent, Dropped: sums[name].Dropped + r.Dropped}
+	}
+	for name, sum := range sums {
+		sent(float64(sum.Sent), name[:]...)
+		dropped(float64(sum.Dropped), name[:]...)
 	}
 }
 

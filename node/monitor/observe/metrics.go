@@ -45,7 +45,7 @@ func (n *Observer) LocalMetrics(ctx context.Context, ofCluster bool) (metrics.Fa
 	alive := func(id string) bool { return id == n.Cluster.Self || n.Cluster.Mesh.Status(id) == mesh.StatusAlive }
 	reports := ofCluster || metrics.Reporter(s, n.Cluster.Raft.Leader(), alive) == n.Cluster.Self
 	reading, _ := n.localUsage(ctx, struct{}{})
-	node := metrics.Node{ID: n.Cluster.Self, Version: n.Version, State: s, Usage: reading, Raft: n.Cluster.Raft.Stats(), Store: n.Store.Stats()}
+	node := metrics.Node{ID: n.Cluster.Self, Version: n.Version, State: s, Usage: reading, Raft: n.Cluster.Raft.Stats(), Store: n.Store.Stats(), Logs: n.Agent.LogReports()}
 	brief, cancel := context.WithTimeout(ctx, scrapeTimeout/4)
 	defer cancel()
 	node.Proxy, _ = n.Network.Stats(brief) // if the proxy does not answer, its metrics are omitted

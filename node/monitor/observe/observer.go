@@ -88,7 +88,7 @@ func (n *Observer) Collect(ctx context.Context, s *state.State, systems []string
 	seen.Pressures = n.pressures.all()
 	for key, o := range observed {
 		seen.Instances[key] = health.Instance{Running: o.Running, Unhealthy: o.Health == "degraded", Trouble: o.Trouble, Restarts: o.Restarts, Started: o.Since,
-			SnapshotFailure: o.SnapshotFailure, Done: o.Done, Progressing: o.Progressing, TimesOut: o.TimesOut, Mirror: o.Mirror}
+			SnapshotFailure: o.SnapshotFailure, LogTrouble: o.LogTrouble, Done: o.Done, Progressing: o.Progressing, TimesOut: o.TimesOut, Mirror: o.Mirror}
 	}
 	seen.Lags, seen.ReplicaObstacles = view.Lags(s, observed), reasonsForMissingReplicas(s)
 	seen.MisplacedReplicas = misplacedReplicas(s)
