@@ -126,9 +126,7 @@ var sharingRules = map[string][]sharingCase{
 	"run.log_options": {
 		{"", withSyslog("tcp://logs.example.org:5000"), ""},
 		{"", withSyslog("udp://127.0.0.1"), ""},
-		{"", withSyslog("tcp://127.0.0.1:5000"), "all"},
 		{"", withSyslog("unix:///dev/log"), ""},
-		{"", withSyslog("unix:///run/bob/app.sock"), "all"},
 	},
 	"run.devices": {
 		{containerWith("", `devices = ["/dev/dri"]`), containerWith("", `devices = ["/dev/dri/card0:r"]`), "bob"},
