@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"net/http"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -45,9 +44,15 @@ func (s *Server) approvedSite(ctx context.Context, sites *siteIndex, host string
 		return s.approved.Load().has(to, host) && (!needsCertificate || client.viaTrustedProxy || isUnexpired(s.approvedCertificate(host)))
 	}
 	q := hostQuestion{site: to, host: host, client: clientAddressForQuota(client.address), isListed: s.approved.Load().has(to, host), isServed: isReady()}
+	if holder := (quotaAccount{site: state.AnyHost, client: client.address}); !q.isServed { // the quota of requests does not count this visitor yet
+		if !s.firstVisits.tryAcquire(holder) {
+			return nil
+		}
+		defer s.firstVisits.release(holder)
+	}
 	v := s.approver.verdictOn(ctx, q)
 	if v.answer == hostApproved && v.isRelayed && !q.isServed {
-		s.awaitApprovedHost(ctx, client.address, isReady)
+		s.awaitApprovedHost(ctx, isReady)
 	}
 	if v.answer == hostRefused || !s.approved.Load().has(to, host) {
 		return nil
@@ -55,12 +60,7 @@ func (s *Server) approvedSite(ctx context.Context, sites *siteIndex, host string
 	return to
 }
 
-func (s *Server) awaitApprovedHost(ctx context.Context, client netip.Addr, isReady func() bool) {
-	holder := quotaAccount{site: state.AnyHost, client: client, shares: true}
-	if !s.firstVisits.tryAcquire(holder) {
-		return
-	}
-	defer s.firstVisits.release(holder)
+func (s *Server) awaitApprovedHost(ctx context.Context, isReady func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, s.limits.firstVisit)
 	defer cancel()
 	for list := s.approved.Load(); !isReady() && ctx.Err() == nil && s.accepting.Err() == nil; list = s.approved.Load() {

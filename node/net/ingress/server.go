@@ -46,7 +46,7 @@ type Server struct {
 	waiting     *fairQuota
 	spooling    *spoolBudget
 	compressing *fairQuota
-	firstVisits *fairQuota // visitors that wait until an approved host is ready
+	firstVisits *fairQuota // visitors that wait for the verdict on a host, or for its certificate
 	approver    *hostApprover
 	packages    string
 
