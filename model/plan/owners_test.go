@@ -127,6 +127,8 @@ var sharingRules = map[string][]sharingCase{
 		{"", withSyslog("tcp://logs.example.org:5000"), ""},
 		{"", withSyslog("udp://127.0.0.1"), ""},
 		{"", withSyslog("unix:///dev/log"), ""},
+		{"", withSyslog("tcp://127.0.0.1:5000"), "all"},
+		{"", withSyslog("unix:///run/bob/app.sock"), "all"},
 	},
 	"run.devices": {
 		{containerWith("", `devices = ["/dev/dri"]`), containerWith("", `devices = ["/dev/dri/card0:r"]`), "bob"},

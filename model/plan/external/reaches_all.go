@@ -41,6 +41,8 @@ func WhyReachesAll(s *state.State, u Use, own []Use) string {
 		return "depends on a secret or on another service, and can name what belongs to any system"
 	case (u.Kind == UseUpstream || u.Kind == UseLogin) && isClusterNodeAddress(s, u.Name):
 		return "is on a node, where the ingress can reach the closed ports of all systems"
+	case (u.Kind == UseLogReceiver || u.Kind == UseLogPath) && isAllowedForLogging(s, u):
+		return "is opened by a node's agent, and may belong to any system"
 	case u.Kind == UsePath && pathExposesAllSystems(s, u.Name):
 		return "contains or is part of a directory with the processes or the data of all systems"
 	case u.Kind == UsePath && isSystemPathNotAllowed(s, u):

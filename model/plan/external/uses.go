@@ -100,6 +100,7 @@ func UsesOfSpec(spec state.Spec, carried bool) (uses []Use) {
 			add(UseSetting, setting.String())
 		}
 	}
+	uses = append(uses, usesOfLogging(spec.Launch.Logging)...)
 	asked := rights.Of(spec)
 	for _, m := range asked.Mounts {
 		uses = append(uses, Use{Kind: UsePath, Name: rights.CanonicalPath(m.From), ReadOnly: m.ReadOnly})
