@@ -161,6 +161,9 @@ var sharingRules = map[string][]sharingCase{
 		{siteWith("blog.example.org", ""), siteWith("shop.example.org", ""), ""},
 	},
 	"ingress.hosts": {{siteWith("*.example.org", ""), siteWith("ann.test", `hosts = ["SHOP.example.org"]`), "bob"}},
+	"ingress.approve_hosts": {
+		{"", modeltest.Service("web", `port "http" {}`) + "ingress \"ann.test\" {\n service = \"web\"\n approve_hosts = \"/check\"\n}\n", "all"},
+	},
 	"ingress.upstream": {
 		{siteWith("bob.test", `upstream = "http://nas.lan:5001"`), siteWith("ann.test", `upstream = "http://nas.lan:5001"`), "bob"},
 		{siteWith("bob.test", `upstream = "http://nas.lan:5001"`), siteWith("ann.test", `upstream = "http://nas.lan:5002"`), ""},
