@@ -109,7 +109,7 @@ func (d *Deployed) secretsOfVariable(variable string) map[string]bool {
 func (d *Deployed) isUnchanged(service *element, ignored ...string) bool {
 	essence := func(s *element) *element {
 		s = withCommandInEntrypoint(s).without(func(e *element) bool {
-			return slices.Contains([]string{"create_paths", "writable", "second_copy"}, e.name) || e.value == "" && len(e.body) == 0
+			return slices.Contains([]string{"create_paths", "writable", "second_copy", "log_driver", "log_options"}, e.name) || e.value == "" && len(e.body) == 0
 		})
 		s.body = slices.DeleteFunc(s.body, func(e *element) bool { return e.value != "" && e.name != "image" || slices.Contains(ignored, e.name) })
 		return s

@@ -164,7 +164,7 @@ func TestDefaultRestartPolicyReplacesNoContainer(t *testing.T) {
 	t.Parallel()
 	deployed := &Deployed{}
 	deployed.Model = string(load(t, web+"    restart: on-failure", nil).Translate(nil).Source.Files[ModelFile])
-	for keys, want := range map[string]string{"": "on-failure", "    volumes: [/data]": "on-failure", "    user: '5'": "no"} {
+	for keys, want := range map[string]string{"": "on-failure", "    volumes: [/data]": "on-failure", "    logging: {driver: journald}": "on-failure", "    user: '5'": "no"} {
 		p := load(t, web+keys, nil)
 		p.setLastDeployment(deployed)
 		has(t, p.Translate(nil), fmt.Sprintf("restart = %q", want))
@@ -233,5 +233,14 @@ func TestStartRightAfterAKill(t *testing.T) {
 	c.adjust(state.KindStart, "web")
 	if c.Settle(); c.Instance("web").Key == r.Key || c.Instance("web").Exit != nil || c.Instance("web").Halted != "" {
 		t.Errorf("the container does not run again: %+v", c.Instance("web"))
+	}
+}
+
+func TestUnusableLogOptionRefusesNoDeployedService(t *testing.T) {
+	t.Parallel()
+	p := load(t, web+"    logging: {driver: syslog, options: {syslog-address: nowhere}}", nil)
+	p.setLastDeployment(&Deployed{Model: string(load(t, web, nil).Translate(nil).Source.Files[ModelFile])})
+	if m := p.Translate(nil); len(m.Failures()) > 0 || strings.Contains(string(m.Source.Files[ModelFile]), "log_driver") {
+		t.Errorf("%v\n%s", m.Failures(), m.Source.Files[ModelFile])
 	}
 }

@@ -91,6 +91,9 @@ func (s *Shipper) Begin(log Log, order Order) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.begin(log, order)
+	if sender := s.senders[log]; sender != nil && !sender.snapshot().Ended.IsZero() {
+		sender.update(order, true)
+	}
 }
 
 func (s *Shipper) begin(log Log, order Order) {
