@@ -96,7 +96,7 @@ var frames = map[string]string{
 	"build":                   "service \"x\" {\n type = \"process\"\n package = \"./x\"\n run { command = [\"x\"] }\n build {\n%s\n<command: command = [\"make\"]>\n}\n}",
 	"port":                    "service \"x\" {\n type = \"process\"\n run { command = [\"x\"] }\n<-publish: image = \"x\">\n<-publish: isolation = \"container\">\n port \"http\" {\n%s\n<-allow: expose = \"cluster\">\n<-at_once: accept = \"nowait\">\n}\n}",
 	"on_demand":               "service \"x\" {\n type = \"process\"\n state {}\n port \"http\" {}\n run { command = [\"x\", self.port.http] }\n on_demand {\n%s\n<-time_zone: every = \"1h\">\n}\n}",
-	"run":                     "service \"x\" {\n type = \"process\"\n<-entrypoint|mounts|" + containerLine + "image = \"x\">\n<-" + containerLine + "isolation = \"container\">\n run {\n%s\n<command: command = [\"x\"]>\n<-create_paths: mounts = [\"/srv/apps/wiki:/data\"]>\n}\n}",
+	"run":                     "service \"x\" {\n type = \"process\"\n<-entrypoint|mounts|" + containerLine + "image = \"x\">\n<-" + containerLine + "isolation = \"container\">\n run {\n%s\n<command: command = [\"x\"]>\n<-log_options: log_driver = \"syslog\">\n<-create_paths: mounts = [\"/srv/apps/wiki:/data\"]>\n}\n}",
 	"provides_container":      "service \"x\" {\n type = \"process\"\n port \"main\" {}\n run { command = [\"x\"] }\n provides_container \"postgresql-database\" {\n%s\n}\n}",
 	"update":                  "service \"x\" {\n type = \"process\"\n run { command = [\"x\"] }\n update {\n%s\n}\n}",
 	"health":                  "service \"x\" {\n type = \"process\"\n port \"http\" {}\n run { command = [\"x\"] }\n health {\n%s\n<http|tcp|command: http = \"/\">\n}\n}",
