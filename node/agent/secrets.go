@@ -78,6 +78,9 @@ func redact(text string, values map[string][]byte) string {
 	forms := state.SortedKeys(names)
 	slices.SortStableFunc(forms, func(a, b string) int { return len(b) - len(a) })
 	var pairs []string
+	for name := range values { // a text may pass here twice, and a secret's name may contain another's value
+		pairs = append(pairs, state.SecretInMessage(name), state.SecretInMessage(name))
+	}
 	for _, form := range forms {
 		pairs = append(pairs, form, state.SecretInMessage(names[form]))
 	}
