@@ -55,7 +55,7 @@ func (b *batch) entries() (all []logging.Entry, dropped uint64) {
 			}
 		}
 	}
-	for l := range logs.Whole(records, false) {
+	for l := range logs.Whole(records, false) { //nolint:errcheck // records yields no error
 		entry := logging.Entry{At: l.Time.Local(), Severity: logging.Stdout, Text: l.Text, Cut: l.Cut}
 		switch {
 		case l.Stream == 'k':
