@@ -133,16 +133,18 @@ func runInImage(ctx context.Context, in activate.Instance, pid int, c database.C
 	if b.Argv, err = find(in, c.Argv, b.Given.Variables); err != nil {
 		return res, err
 	}
-	if b.Stdin, err = os.OpenFile(os.DevNull, os.O_RDWR, 0); err != nil {
+	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
+	if err != nil {
 		return res, err
 	}
-	defer b.Stdin.Close()
+	defer func() { _ = null.Close() }()
+	b.Stdin, b.Stdout = cmp.Or(c.Stdin, null), cmp.Or(c.Stdout, null)
 	var stdout, stderr func() string
 	if b.Stderr, stderr, err = collect(maxSaid); err != nil {
 		return res, err
 	}
 	defer func() { res.Stderr = stderr() }()
-	if b.Stdout = b.Stdin; !c.Discard {
+	if !c.Discard && c.Stdout == nil {
 		if b.Stdout, stdout, err = collect(maxCommandOutputBytes); err != nil {
 			return res, err
 		}

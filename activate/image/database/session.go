@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +23,8 @@ const pollInterval = 200 * time.Millisecond
 type Command struct {
 	Argv, Env []string
 	Discard   bool // discard standard output, which may be large
+	// Stdin and Stdout are optional. Result.Stdout stays empty if Stdout is set.
+	Stdin, Stdout *os.File
 }
 
 // Result holds the output and exit code of a finished Command.
@@ -59,13 +62,23 @@ func (s Session) Flush(ctx context.Context) error { return engines[s.Engine].flu
 
 // ReadAll makes the server read all its data, to detect damage. It may change the data, so use it only on a temporary server.
 func (s Session) ReadAll(ctx context.Context) error {
-	for s.Ping(ctx) == Starting && ctx.Err() == nil {
-		wait.For(ctx, pollInterval)
-	}
+	s.awaitRecovery(ctx)
 	if err := engines[s.Engine].verifyByReadingAllData(ctx, s); ctx.Err() == nil {
 		return err
 	}
 	return context.Cause(ctx)
+}
+
+func (s Session) awaitRecovery(ctx context.Context) {
+	for s.Ping(ctx) == Starting && ctx.Err() == nil {
+		wait.For(ctx, pollInterval)
+	}
+}
+
+// Run runs a user's command beside the server, and fails unless it exits with 0.
+func (s Session) Run(ctx context.Context, argv []string) (Result, error) {
+	s.awaitRecovery(ctx)
+	return s.runFirstAvailableProgram(ctx, Command{Argv: argv[1:], Discard: true}, argv[0])
 }
 
 func (s Session) port() string {

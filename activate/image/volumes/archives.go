@@ -72,6 +72,17 @@ func (o Owners) Stored(id, top uint32) uint32 {
 	return Unowned
 }
 
+// InVolume returns the ID that a volume stores for an ID of this host path. The files of a container's main user go to the volume's first writer.
+func (o Owners) InVolume(id int) int {
+	switch {
+	case id >= Unowned && id < DiskBase+IDs:
+		return id
+	case o.hasNodeIDs || isInSomeRange(uint32(id)): //nolint:gosec // IDs have 32 bits
+		return DiskBase + id%IDs
+	}
+	return Unowned
+}
+
 // StoredInACL returns the ID to store on disk for an ID in an archive's ACL. It implements archive.OwnerMap.
 func (o Owners) StoredInACL(id, top uint32) (uint32, error) {
 	if o.hasNodeIDs {

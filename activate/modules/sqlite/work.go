@@ -38,7 +38,7 @@ func askFor[T any](ctx context.Context, dir string, owner *statedir.Owner, view 
 }
 
 // work is the other end of ask: `fill PATH PACKAGE`, `migrate PATH PACKAGE SCHEMA`,
-// `copy FROM TO NAME...` or `examine PATH MODE`.
+// `copy FROM TO NAME...`, `vacuum FROM TO` or `examine PATH MODE`.
 func work(args []string) (err error) {
 	ctx, facts := context.Background(), any(struct{}{}) // the agent ends this process
 	switch args[0] {
@@ -48,6 +48,8 @@ func work(args []string) (err error) {
 		facts, err = copyAllDatabases(ctx, args[1], args[2], args[3:])
 	case "migrate":
 		err = migrate(ctx, args[1], args[2], args[3])
+	case "vacuum":
+		err = vacuum(ctx, args[1], args[2])
 	case "examine":
 		facts, err = examine(ctx, args[1], args[2])
 	default:

@@ -1,0 +1,77 @@
+package database
+
+import (
+	"context"
+	"encoding/hex"
+	"os"
+	"slices"
+	"strings"
+)
+
+// logInToCopy falls back on the application's user, because the entry point may have generated a random password for root.
+func (m mySQL) logInToCopy(ctx context.Context, s Session) (Command, error) {
+	root := m.rootClientCommand(ctx, s)
+	_, asRoot := m.query(ctx, s, root, "SELECT 1")
+	if asRoot == nil {
+		return root, nil
+	}
+	user := s.lookupEnvOrFile(ctx, "MARIADB_USER", "MYSQL_USER")
+	login := m.clientCommand(s, user, s.lookupEnvOrFile(ctx, "MARIADB_PASSWORD", "MYSQL_PASSWORD"))
+	if _, err := m.query(ctx, s, login, "SELECT 1"); user == "" || err != nil {
+		return Command{}, s.loginError(asRoot)
+	}
+	return login, nil
+}
+
+func (m mySQL) listDatabases(ctx context.Context, s Session, login Command) (names []string, err error) {
+	res, err := m.query(ctx, s, login, "SELECT HEX(schema_name) FROM information_schema.schemata WHERE schema_name NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')")
+	for encoded := range strings.FieldsSeq(res.Stdout) {
+		name, _ := hex.DecodeString(encoded) // the dump reports a name that is wrong
+		names = append(names, string(name))
+	}
+	return names, err
+}
+
+func (mySQL) mainDatabase(ctx context.Context, s Session) string {
+	return s.lookupEnvOrFile(ctx, "MARIADB_DATABASE", "MYSQL_DATABASE")
+}
+
+// describeAccountsSQL prints the statements that give another server the accounts and privileges of this one. New accounts are locked and have no
+// password, but views and triggers still run as them.
+const describeAccountsSQL = `SELECT DISTINCT CONCAT('CREATE USER IF NOT EXISTS ', grantee, ' ACCOUNT LOCK;') FROM information_schema.user_privileges;
+SELECT CONCAT('GRANT ', what, ' TO ', grantee, IF(is_grantable = 'YES', ' WITH GRANT OPTION;', ';')) FROM (
+  SELECT grantee, is_grantable, CONCAT(privilege_type, ' ON *.*') AS what FROM information_schema.user_privileges
+  UNION SELECT grantee, is_grantable, CONCAT(privilege_type, ' ON ~', table_schema, '~.*') FROM information_schema.schema_privileges
+  UNION SELECT grantee, is_grantable, CONCAT(privilege_type, ' ON ~', table_schema, '~.~', table_name, '~') FROM information_schema.table_privileges
+  UNION SELECT grantee, is_grantable, CONCAT(privilege_type, ' (~', column_name, '~) ON ~', table_schema, '~.~', table_name, '~') FROM information_schema.column_privileges
+) AS privileges`
+
+func (mySQL) dump(ctx context.Context, s Session, login Command, databases []string, to Exchange) error {
+	if len(databases) == 0 {
+		return nil
+	}
+	describe := login.withArgs("--raw", "--execute="+strings.ReplaceAll(describeAccountsSQL, "~", "`"))
+	if err := s.runInto(ctx, to.path(rolesFile), describe, "mariadb", "mysql"); err != nil {
+		return err
+	}
+	login.Argv = slices.DeleteFunc(slices.Clone(login.Argv), func(arg string) bool { return arg == "--batch" || arg == "--skip-column-names" })
+	// Only MySQL's program knows the option about GTIDs, and "loose" makes MariaDB's ignore it.
+	c := login.withArgs("--loose-set-gtid-purged=OFF", "--single-transaction", "--no-tablespaces", "--routines", "--events", "--hex-blob", "--add-drop-database", "--databases", "--")
+	return s.runInto(ctx, dumpFile(to, 0), c.withArgs(databases...), "mariadb-dump", "mysqldump")
+}
+
+func (m mySQL) load(ctx context.Context, s Session, login Command, databases []string, from Exchange) error {
+	if len(databases) == 0 {
+		return nil
+	}
+	_, _ = m.query(ctx, s, login, "SET GLOBAL max_allowed_packet=1073741824, GLOBAL innodb_flush_log_at_trx_commit=0") // only root may, and the load works without
+	accounts, err := os.ReadFile(from.path(rolesFile))
+	if err != nil {
+		return err
+	}
+	// The dump's views need their accounts, and the privileges on tables need the dump. Only root may give either, and others load their own data without.
+	giveAccounts := func() { _, _ = s.runScript(ctx, string(accounts), login.withArgs("--force"), "mariadb", "mysql") }
+	giveAccounts()
+	defer giveAccounts()
+	return s.runFrom(ctx, dumpFile(from, 0), login.withArgs("--max-allowed-packet=1G"), "mariadb", "mysql")
+}
