@@ -87,6 +87,8 @@
 //	                                                86 ReleaseMount
 //	                                                87 BeginOneOff
 //	                                                88 EndOneOff
+//	                                                89 SetPreview
+//	                                                90 ErasePreview
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -118,7 +120,7 @@
 //	24 receivers    25 silences      26 alerts        27 api-tokens
 //	28 certificates 29 replication   30 entrances     31 arrivals
 //	32 addresses    33 dns-records  34 losses        35 known-ports
-//	36 mounts       37 one-offs
+//	36 mounts       37 one-offs      38 previews
 //
 // # Forwarded proposal, and its reply
 //

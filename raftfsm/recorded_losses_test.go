@@ -64,6 +64,7 @@ func (s *sim) recordMount() {
 	oneOff := state.OneOff{InstanceSpec: state.InstanceSpec{Key: state.InstanceKey(a, "run"), System: system, Service: "tool", Node: a}}
 	oneOff.Spec.Launch.Mounts = "/srv:/srv"
 	s.accept(state.BeginOneOff{OneOff: oneOff}, state.EndOneOff{Key: oneOff.Key})
+	s.accept(state.SetPreview{System: "pr-1", Preview: state.Preview{CopyOf: system, Ending: true}}, state.ErasePreview{System: "pr-1"})
 	release := state.ReleaseMount{Component: r.CustodyKey(), Epoch: 2, At: s.now}
 	s.apply(release)
 	s.accept(state.SwitchOff{ID: a, Epoch: 1}, release)

@@ -14,10 +14,15 @@ func (p *parser) readRestoreDrillPolicy(policy *state.StatePolicy, c content) {
 	if a := c.has("drill"); policy.Drill > 0 && !policy.Managed {
 		p.rep.fail(a.nameAt, "Remove either drill or managed = false.", "a restore drill needs snapshots, but this service's state is not managed")
 	}
-	a := c.has("verify")
-	if a == nil {
-		return
+	if a := c.has("verify"); a != nil {
+		if words := p.readCommand(a, `["bin/check"]`); words != nil {
+			policy.Verify = state.ArgvOf(words)
+		}
 	}
+}
+
+// readCommand reads a program with its arguments, which are plain text. It returns nil after an error.
+func (p *parser) readCommand(a *attribute, example string) []string {
 	before := p.rep.count()
 	var words []string
 	for _, word := range p.read.stringsOf(a, nil) {
@@ -26,10 +31,11 @@ func (p *parser) readRestoreDrillPolicy(policy *state.StatePolicy, c content) {
 	switch all := strings.Join(words, " "); {
 	case p.rep.count() > before:
 	case len(words) == 0 || words[0] == "":
-		p.rep.fail(a.expr.Range(), `Write verify = ["bin/check"].`, "verify names no program to run")
+		p.rep.fail(a.expr.Range(), "Write "+a.name+" = "+example+".", "%s names no program to run", a.name)
 	case len(all) > maxVerifyCommandBytes || strings.ContainsRune(all, 0):
-		p.rep.fail(a.expr.Range(), "Put the script into the service's package, and run it from verify.", "the verify command is larger than %d KB, or contains a zero byte", maxVerifyCommandBytes>>10)
+		p.rep.fail(a.expr.Range(), "Put the script into the service's package, and run it from "+a.name+".", "the %s command is larger than %d KB, or contains a zero byte", a.name, maxVerifyCommandBytes>>10)
 	default:
-		policy.Verify = state.ArgvOf(words)
+		return words
 	}
+	return nil
 }

@@ -84,6 +84,7 @@ func (p *parser) service(b block) {
 	c := p.read.content(b.body, shape("service", fmt.Sprintf("service %q", d.Name)))
 	p.serviceType(d, c)
 	d.Description, d.Group = p.read.readDescription(c.has("description")), p.read.readServiceGroup(c.has("group"))
+	p.readPreviewSettings(d, c)
 	p.servicePackage(d, c)
 	p.read.readIsolation(d, c.has("isolation"))
 	p.requires(d, c.has("requires"))

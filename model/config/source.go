@@ -68,6 +68,10 @@ type Service struct {
 	HostPath  string
 	HostPaths []string
 
+	// Anonymise is the command that removes personal data from the copies of the system. Neither it nor InPreviews is part of any instance.
+	Anonymise  []string
+	InPreviews InPreviews
+
 	// Description and Group are for people, and no part of any instance.
 	Description, Group string
 

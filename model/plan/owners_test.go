@@ -226,7 +226,7 @@ var otherRules = map[string]string{
 // namesNothingOutside has all other attributes and settings, by block.
 var namesNothingOutside = map[string]string{
 	"model":   "expose",
-	"service": "NAME description group unpack uses ids requires internal depends_on start_if_unready restart_with connects_to activates_after before schedule every time_zone overlap instances per_node replicas strict version exclusive database isolation container",
+	"service": "NAME description group anonymise in_previews unpack uses ids requires internal depends_on start_if_unready restart_with connects_to activates_after before schedule every time_zone overlap instances per_node replicas strict version exclusive database isolation container",
 	"build":   "env timeout network",
 	"port":    "NAME expose listen protocol to accept at_once",
 	"run": "entrypoint env templates secrets secret_versions drop_capabilities no_new_privileges local_time init read_only shm_size memory_limit cores_limit sysctls ulimits tty " +

@@ -31,7 +31,8 @@ func BackedUp(s *state.State, remote string) []string {
 func isBackedUpToRemote(s *state.State, remote, component string) bool {
 	p := s.PolicyOf(component)
 	held, exists := s.Custody.Get(component)
-	return !p.NotOffsite && (p.Managed || p.Former && exists || held.IsRecovered() || s.Offsite.Has(state.OffsiteKey(remote, component)))
+	system, _, _ := state.SplitCustodyKey(component)
+	return !p.NotOffsite && !s.Previews.At(system).IsTemporary() && (p.Managed || p.Former && exists || held.IsRecovered() || s.Offsite.Has(state.OffsiteKey(remote, component)))
 }
 
 // BackupSnapshots selects the snapshots of one component for a backup, newest first: the newest, the newest that is neither bad nor imported, and the
@@ -94,14 +95,14 @@ func BackupPackages(s *state.State) map[string]string {
 	packages := map[string]string{}
 	for _, in := range s.Intents.Refs("") {
 		for _, tree := range in.Packages {
-			if isCurrentOrRollbackTarget(s, in) {
+			if isCurrentOrRollbackTarget(s, in) && !s.Previews.At(in.System).IsTemporary() {
 				packages[tree] = ""
 			}
 		}
 	}
 	for _, r := range s.Instances.Refs("") {
 		for _, tree := range r.Spec.Packages() {
-			if !r.Obsolete {
+			if !r.Obsolete && !s.Previews.At(r.System).IsTemporary() {
 				packages[tree] = r.System + "/" + r.Service
 			}
 		}

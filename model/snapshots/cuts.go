@@ -194,7 +194,7 @@ func AdmitsCut(s *state.State, lead, node string, stores []state.Instance, parts
 		}
 		seen[part.Key] = true
 	}
-	return len(parts) > 1
+	return len(parts) > 1 || len(parts) == 1 && s.Nodes.At(lead).Server
 }
 
 // TakesOverBySchedule reports whether a service has scheduled snapshots from which another node may continue after a failure.

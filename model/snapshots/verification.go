@@ -33,7 +33,7 @@ func LastJudged(s *state.State, component string) (state.Snapshot, bool) {
 // DueVerification returns the snapshot of an instance's data that its node should verify now, if there is one.
 func DueVerification(s *state.State, r state.Instance, now time.Time) (state.Snapshot, bool) {
 	settled := r.Phase == state.Sleeping || r.Phase == state.Active && (r.Slept || hasElapsed(verificationDelayAfterStart, r.At, now))
-	if !r.Managed || r.Obsolete || !settled || hasJustBegunDeploying(s, r.System, now) {
+	if !r.Managed || r.Obsolete || !settled || s.Previews.At(r.System).IsTemporary() || hasJustBegunDeploying(s, r.System, now) {
 		return state.Snapshot{}, false
 	}
 	snaps := slices.DeleteFunc(s.ComponentSnapshots(r.CustodyKey()), func(snap state.Snapshot) bool { return snap.Kind().IsStray() })

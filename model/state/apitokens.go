@@ -22,6 +22,8 @@ type APIToken struct {
 	Owner string `cbor:"8,keyasint,omitempty"`
 	// Maker is the id of the login or token that created this token. It is empty if a local user of a manager node did.
 	Maker string `cbor:"9,keyasint,omitempty"`
+	// CopiesOf is as in Person. Since Version 25.
+	CopiesOf []string `cbor:"10,keyasint,omitempty" json:",omitempty"`
 }
 
 // CreateAPIToken adds a token. Apply sets its Owner.
@@ -40,7 +42,7 @@ func (RevokeAPIToken) command() {}
 // Principal returns the name, role and systems of a login or an API token. It does not check the token's expiry.
 func (s *State) Principal(id string) (Person, bool) {
 	if t, ok := s.APITokens.Get(id); ok {
-		return Person{ID: id, Name: "token:" + t.Name, Role: t.Role, Systems: t.Systems, By: t.By, Since: t.Created}, true
+		return Person{ID: id, Name: "token:" + t.Name, Role: t.Role, Systems: t.Systems, CopiesOf: t.CopiesOf, By: t.By, Since: t.Created}, true
 	}
 	return s.People.Get(id)
 }
@@ -62,6 +64,8 @@ func checkTokenWithinCreatorRights(s *State, tok APIToken) Result {
 		return refuse(ErrDenied, "%s is %s, and cannot give the role %s", maker.Name, maker.Role, tok.Role)
 	case len(maker.Systems) > 0 && len(tok.Systems) == 0, slices.ContainsFunc(tok.Systems, foreign):
 		return refuse(ErrDenied, "%s can give access to %s only", maker.Name, strings.Join(maker.Systems, ", "))
+	case slices.ContainsFunc(tok.CopiesOf, func(system string) bool { return !maker.MayCopy(system) }):
+		return refuse(ErrDenied, "%s may not make copies of %s, and so cannot give that right", maker.Name, strings.Join(tok.CopiesOf, ", "))
 	case byToken && tok.Expires.After(parent.Expires):
 		return refuse(ErrDenied, "%s expires at %s, and cannot make a token that lasts longer", maker.Name, parent.Expires.UTC().Format(time.RFC3339))
 	}

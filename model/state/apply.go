@@ -140,6 +140,10 @@ func (t *tx) apply(c Command) Result {
 		return t.beginOneOff(c)
 	case EndOneOff:
 		return t.endOneOff(c)
+	case SetPreview:
+		return t.setPreview(c)
+	case ErasePreview:
+		return t.erasePreview(c)
 	case SetProject:
 		return t.setComposeProjectFiles(c)
 	case SetMaintenance:

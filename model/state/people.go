@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -24,14 +25,30 @@ type Person struct {
 	Name    string    `cbor:"2,keyasint"`
 	Key     []byte    `cbor:"3,keyasint"` // Ed25519 public key
 	Role    string    `cbor:"4,keyasint"`
-	Systems []string  `cbor:"5,keyasint,omitempty"` // that the person may read and deploy; nil = all
+	Systems []string  `cbor:"5,keyasint,omitempty"` // names and patterns of those that the person may read and deploy; nil = all
 	By      string    `cbor:"6,keyasint"`           // the inviter
 	Since   time.Time `cbor:"7,keyasint"`
+	// CopiesOf are further systems of which the person may make anonymised copies. Since Version 25.
+	CopiesOf []string `cbor:"8,keyasint,omitempty" json:",omitempty"`
 }
 
-// May reports whether the person's role applies to a system.
+// May reports whether the person's role applies to a system, or to all systems of a pattern.
 func (p Person) May(system string) bool {
-	return len(p.Systems) == 0 || slices.Contains(p.Systems, system)
+	return len(p.Systems) == 0 || slices.ContainsFunc(p.Systems, func(allowed string) bool {
+		prefix, isPattern := strings.CutSuffix(allowed, "*")
+		return allowed == system || isPattern && strings.HasPrefix(system, prefix)
+	})
+}
+
+// MayCopy reports whether the person may make anonymised copies of a system.
+func (p Person) MayCopy(system string) bool {
+	return p.May(system) || slices.Contains(p.CopiesOf, system)
+}
+
+// ValidSystemPattern reports whether text is the name of a system, or the beginning of such names followed by an asterisk.
+func ValidSystemPattern(text string) bool {
+	prefix, isPattern := strings.CutSuffix(text, "*")
+	return ValidSystem(text) || isPattern && prefix != "" && ValidSystem(prefix+"x")
 }
 
 // Enrol adds a person who presents a token. It is idempotent for each key.
@@ -84,7 +101,7 @@ func (t *tx) enrol(c Enrol) Result {
 	tok := t.s.Tokens.At(c.Token)
 	tok.UsesLeft--
 	t.s.Tokens = t.s.Tokens.Set(tok.ID, tok)
-	t.s.People = t.s.People.Set(c.ID, Person{ID: c.ID, Name: c.Name, Key: c.Key, Role: tok.Role, Systems: tok.Systems, By: tok.By, Since: c.Now})
+	t.s.People = t.s.People.Set(c.ID, Person{ID: c.ID, Name: c.Name, Key: c.Key, Role: tok.Role, Systems: tok.Systems, CopiesOf: tok.CopiesOf, By: tok.By, Since: c.Now})
 	return Result{Value: tok.Role}
 }
 

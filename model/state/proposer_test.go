@@ -29,6 +29,7 @@ func said() map[string]struct {
 		"SetLeasePolicies": {state.SetLeasePolicies{}, false}, "HoldLeases": {state.HoldLeases{Node: w}, true}, "ExpireLeases": {state.ExpireLeases{Node: w}, false},
 		"DropSnapshots": {state.DropSnapshots{}, false}, "SettleLoss": {state.SettleLoss{Node: "id-n2"}, true},
 		"DismissLoss": {state.DismissLoss{}, false},
+		"SetPreview":  {state.SetPreview{}, false}, "ErasePreview": {state.ErasePreview{}, false},
 		"StartEmpty":  {state.StartEmpty{}, false},
 		"DiscardData": {state.DiscardData{Nodes: []string{w}}, false}, "ReportDiscarded": {state.ReportDiscarded{Node: w}, true},
 		"BeginOneOff": {state.BeginOneOff{OneOff: state.OneOff{InstanceSpec: state.InstanceSpec{Node: w}}}, false}, "EndOneOff": {state.EndOneOff{Key: state.InstanceKey(w, "run")}, true},

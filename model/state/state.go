@@ -56,6 +56,7 @@ type State struct {
 	Losses       Table[Loss]        // by Loss.Key, since Version 17
 	Mounts       Table[Mount]       // by the key of a volume's custody, since Version 25
 	OneOffs      Table[OneOff]      // by InstanceKey, since Version 25
+	Previews     Table[Preview]     // by system, since Version 25
 	KnownPorts   Table[KnownPort]   // by KnownPort.Key, since Version 18
 
 	Numbers    Table[string]   // index: Reservation.portNumberIndexKey -> Reservation.Key
@@ -194,6 +195,8 @@ type Token struct {
 	// Person is the name that may log in with a token for people. Systems limits that person, or the workers that join with the token.
 	Person  string   `cbor:"9,keyasint,omitempty"`
 	Systems []string `cbor:"10,keyasint,omitempty"`
+	// CopiesOf becomes that of the person. Since Version 25.
+	CopiesOf []string `cbor:"11,keyasint,omitempty" json:",omitempty"`
 }
 
 // System is a deployed model, with the numbers of its newest generation and intents.

@@ -1,6 +1,7 @@
 package timelines
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -51,6 +52,20 @@ func VolumeStandings(s *state.State, system string) map[string]Standing {
 	return all
 }
 
+// HasData reports whether a volume, or a service with anonymous volumes, has data that a successful deployment has used.
+func HasData(s *state.State, system, name string) bool {
+	if standing, isVolume := VolumeStandings(s, system)[name]; isVolume {
+		return standing.HasData()
+	}
+	for key := range s.Custody.Prefix(system + "/" + name + "/") {
+		if _, service, _ := state.SplitCustodyKey(key); service == name {
+			return true
+		}
+	}
+	_, isDeployed := query.WantedInstance(s, system, name)
+	return isDeployed
+}
+
 // wasOnlyUsedByFailedDeploys returns false if the stored deployment history does not reach back to the creation of the volume's data.
 func wasOnlyUsedByFailedDeploys(s *state.State, system, component, volume string) bool {
 	began := uint64(1)
@@ -87,7 +102,7 @@ func ImportedVolumes(s *state.State, system string) (names []string) {
 // ImportReturns returns the restores that fill a model's volumes with imported data. imports has the snapshot ids by volume name.
 func ImportReturns(s *state.State, system string, m *config.Model, imports map[string]string) (returns []state.Return, err error) {
 	for _, name := range state.SortedKeys(imports) {
-		holder := m.VolumeHolder(name)
+		holder := cmp.Or(m.VolumeHolder(name), m.Service(name)) // a copy of a system also fills the anonymous volumes of its services
 		if holder == nil || !query.IsManaged(holder) {
 			return nil, fmt.Errorf("cannot import data: %.80q is not a volume of this project or model", name)
 		}

@@ -227,6 +227,10 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.BeginOneOff](t)
 	case state.EndOneOff:
 		return draw[state.EndOneOff](t)
+	case state.SetPreview:
+		return draw[state.SetPreview](t)
+	case state.ErasePreview:
+		return draw[state.ErasePreview](t)
 	case state.SetProject:
 		return draw[state.SetProject](t)
 	case state.SetMaintenance:
@@ -260,7 +264,7 @@ func TestKindsArePinned(t *testing.T) {
 		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance SetReplicas MarkReplica ReportReplica Promote
 		ReportEntrance RecordArrival SetAddress RecordDNS ReportPrimary Depose Acquit Nominate EvictSnapshot WriteOffSnapshots
 		SettleLoss DismissLoss StartEmpty StopCopy StartCopy ReportComparison ReportCopySaved SetProject DiscardData ReportDiscarded ReportMount ReleaseMount
-		BeginOneOff EndOneOff`)
+		BeginOneOff EndOneOff SetPreview ErasePreview`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}
@@ -275,7 +279,7 @@ func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
 		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens certificates replication
-		entrances arrivals addresses dns-records losses known-ports mounts one-offs`)
+		entrances arrivals addresses dns-records losses known-ports mounts one-offs previews`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}

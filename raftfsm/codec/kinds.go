@@ -104,6 +104,8 @@ var kinds = []kind{
 	kindOf[state.ReleaseMount](86),
 	kindOf[state.BeginOneOff](87),
 	kindOf[state.EndOneOff](88),
+	kindOf[state.SetPreview](89),
+	kindOf[state.ErasePreview](90),
 }
 
 func kindOf[C state.Command](number uint64) kind {

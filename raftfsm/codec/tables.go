@@ -54,6 +54,7 @@ var tables = []table{
 	tableOf(35, "known-ports", func(s *state.State) *state.Table[state.KnownPort] { return &s.KnownPorts }),
 	tableOf(36, "mounts", func(s *state.State) *state.Table[state.Mount] { return &s.Mounts }),
 	tableOf(37, "one-offs", func(s *state.State) *state.Table[state.OneOff] { return &s.OneOffs }),
+	tableOf(38, "previews", func(s *state.State) *state.Table[state.Preview] { return &s.Previews }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {

@@ -34,6 +34,8 @@ var Blocks = byName(
 		{"type", "the type of the service: see [Types](../models/TYPES.md#types)", `"process"`, "must be given"},
 		{"description", "what the service is for, as plain text for `isonomia document` and the dashboard. Changing it restarts nothing", `"Takes orders."`, "none"},
 		{"group", "the group under which diagrams and the service catalogue show the service; `/` separates nested groups. Changing the group restarts nothing", `"Shop/Data"`, "none"},
+		{"anonymise", "a command that removes personal data from [copies](../recipes/PREVIEWS.md) of a Compose project", `["bin/anonymise"]`, "none"},
+		{"in_previews", "what a copy gets of the service's data: `\"empty\"` or `\"unchanged\"`", `"empty"`, "depends on the anonymiser"},
 		{"package", "where the service's files come from: see [Packages](../models/PACKAGES.md#packages). The service cannot write to these files", `"./greeter"`, "none"},
 		{"unpack", "`false`: the file that `package` names is not unpacked, and becomes the only file of the package", `false`, "`true`"},
 		{"image", "instead of a package, a container image: see [Images](../models/PACKAGES.md#images)", `"nginx:1.28"`, "none"},

@@ -209,6 +209,9 @@ func changedPolicies(s *state.State, system string, wanted map[string]state.Stat
 		}
 	}
 	for service, p := range wanted {
+		if p.Managed && s.Previews.At(system).IsTemporary() {
+			p.NotOffsite = true
+		}
 		if s.Policies.At(system+"/"+service) != p {
 			out[service] = p
 		}
