@@ -30,8 +30,9 @@ func newAPITokenCreateCommand(c *console) *cobra.Command {
 			"stops working when your own access is revoked.\n\n" +
 			"The roles reader, deployer and admin are the same as for users. The role metrics may only read metrics. Send only tokens\n" +
 			"with the role metrics to worker nodes, because workers are not trusted.",
-		Example: "  isonomia api-token create ci --role deployer --system shop > token.txt\n  isonomia api-token create prometheus --role metrics --ttl 8760h",
-		Args:    exactlyOne,
+		Example: "  isonomia api-token create ci --role deployer --system shop > token.txt\n  isonomia api-token create pr --role deployer --system 'pr-*' --copy-of shop\n" +
+			"  isonomia api-token create prometheus --role metrics --ttl 8760h",
+		Args: exactlyOne,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 			if cmd.Flags().Changed("ttl") && req.TTL <= 0 {
 				return usagef("every token must expire; for one year, use --ttl 8760h", "--ttl must be positive")
@@ -45,7 +46,8 @@ func newAPITokenCreateCommand(c *console) *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&req.Role, "role", state.RoleReader, "`ROLE`: metrics, reader, deployer or admin")
-	cmd.Flags().StringArrayVar(&req.Systems, "system", nil, "limit the token to the system (deployed project) with this `NAME` (repeatable; default: all systems that you may access)")
+	cmd.Flags().StringArrayVar(&req.Systems, "system", nil, "limit the token to the system (deployed project) with this `NAME`, which may end with * (repeatable; default: all systems that you may access)")
+	addCopiesOfFlag(cmd, &req.CopiesOf)
 	cmd.Flags().DurationVar(&req.TTL, "ttl", 0, "`DURATION` for which the token is valid (default: 90 days)")
 	roles := []string{state.RoleMetrics, state.RoleReader, state.RoleDeployer, state.RoleAdmin}
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(roles, cobra.ShellCompDirectiveNoFileComp))
@@ -70,7 +72,7 @@ func newAPITokenListCommand(c *console) *cobra.Command {
 				if t.Expires.After(c.now()) {
 					expires = t.Expires.Local().Format(time.DateTime)
 				}
-				rows = append(rows, []string{t.Name, t.Role, systemsOrAll(t.Systems), expires, t.By})
+				rows = append(rows, []string{t.Name, t.Role, systemsOrAll(t.Systems) + describeCopiesOf(t.CopiesOf), expires, t.By})
 			}
 			return c.printJSONOrText(tokens, plainTable(c.paint(), c.wrapWidth(), []string{"NAME", "ROLE", "SYSTEMS", "EXPIRES", "CREATED BY"}, rows))
 		}),

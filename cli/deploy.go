@@ -261,6 +261,9 @@ func (op *operation) execute(ctx context.Context) error {
 	case d.Finished && d.UpdatesProject:
 		op.sayf("Unchanged: this is already deployed, as generation %d. Only the cluster's copy of the Compose files was updated.", d.Generation)
 		return op.finish(ctx, d, api.WatchEvent{})
+	case d.Finished && op.options.TTL != nil:
+		op.sayf("Unchanged: this is already deployed, as generation %d. Only its expiry was set.", d.Generation)
+		return op.finish(ctx, d, api.WatchEvent{})
 	case d.Finished:
 		op.sayf("Unchanged: this is already deployed, as generation %d. Nothing was done.", d.Generation)
 		return op.finish(ctx, d, api.WatchEvent{})
@@ -348,7 +351,7 @@ func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Pl
 	}
 	question := map[string]string{deployKind: "Deploy?", undeployKind: "Undeploy?", rollbackKind: "Roll back?", restoreKind: "Restore?"}[op.kind]
 	if op.deleteState {
-		question = fmt.Sprintf("Undeploy, and delete the current data of %s? A last snapshot is kept if it fits on the disk.", op.whoseDataIsDeleted())
+		question = fmt.Sprintf("Undeploy, and delete the current data of %s? %s", op.whoseDataIsDeleted(), op.describeLastSnapshot(ctx))
 	}
 	return op.confirm(ctx, question)
 }
@@ -373,6 +376,14 @@ func addDeployOptionFlags(cmd *cobra.Command, o *client.DeployOptions) {
 	flags.BoolVar(&o.StartStopped, "start-stopped", o.LikeUp, "also start the services that a user has stopped")
 	flags.BoolVar(&o.KeepRunning, "keep-running", o.LikeUp, "if a service fails in the first deployment, leave the other services running")
 	addEditFlags(cmd, o)
+	flags.StringVar(&o.CopyOf, "copy-of", "", "make a new system an anonymised copy of this `SYSTEM`, with its own passwords and host names")
+	_ = cmd.RegisterFlagCompletionFunc("copy-of", cobra.NoFileCompletions)
+	flags.Func("ttl", "remove a new system or a copy with all its data after this `DURATION`, such as 3d; 0 ends the expiry", func(text string) error {
+		ttl, err := parseAge(text)
+		o.TTL = &ttl
+		return err
+	})
+	_ = cmd.RegisterFlagCompletionFunc("ttl", cobra.NoFileCompletions)
 }
 
 func addEditFlags(cmd *cobra.Command, o *client.DeployOptions) {

@@ -240,6 +240,13 @@ func (op *operation) deletedServices() []string {
 	return op.removal.Delete
 }
 
+func (op *operation) describeLastSnapshot(ctx context.Context) string {
+	if status, err := op.client.Status(ctx, op.req.System, false); err == nil && status.Preview != nil && !status.Preview.Expires.IsZero() {
+		return "No snapshot is kept, because the system has an expiry."
+	}
+	return "A last snapshot is kept if it fits on the disk."
+}
+
 // deleteRetainedData implements "down --volumes" for services that are already undeployed.
 func (op *operation) deleteRetainedData(ctx context.Context) error {
 	req := api.GCRequest{System: op.req.System, Services: op.deletedServices(), Undeployed: true, DryRun: true}
@@ -253,7 +260,7 @@ func (op *operation) deleteRetainedData(ctx context.Context) error {
 			names = append(names, op.labels.Of(state.Service))
 		}
 		if !op.yes {
-			if err := op.confirm(ctx, "Delete the data of "+oneLine(strings.Join(slices.Compact(names), ", "))+"? A last snapshot is kept if it fits on the disk."); err != nil {
+			if err := op.confirm(ctx, "Delete the data of "+oneLine(strings.Join(slices.Compact(names), ", "))+"? "+op.describeLastSnapshot(ctx)); err != nil {
 				return err
 			}
 		}

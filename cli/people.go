@@ -51,6 +51,18 @@ func systemsOrAll(names []string) string {
 	return cmp.Or(strings.Join(names, ", "), "all systems")
 }
 
+func describeCopiesOf(systems []string) string {
+	if len(systems) == 0 {
+		return ""
+	}
+	return "; anonymised copies of " + strings.Join(systems, ", ")
+}
+
+func addCopiesOfFlag(cmd *cobra.Command, systems *[]string) {
+	cmd.Flags().StringSliceVar(systems, "copy-of", nil, "also allow anonymised copies of this `SYSTEM`, without any other access to it (repeatable)")
+	_ = cmd.RegisterFlagCompletionFunc("copy-of", cobra.NoFileCompletions)
+}
+
 // newPeopleCommand returns the command isonomia people.
 func newPeopleCommand(c *console) *cobra.Command {
 	return withSubcommands(&cobra.Command{
@@ -83,7 +95,7 @@ func newPeopleListCommand(c *console) *cobra.Command {
 				} else if p.Expires != nil {
 					since = fmt.Sprintf("invited, for %v", p.Expires.Sub(c.now()).Round(time.Minute))
 				}
-				rows = append(rows, []string{p.Name, p.Role, systemsOrAll(p.Systems), since, p.InvitedBy, p.ID[:min(8, len(p.ID))]})
+				rows = append(rows, []string{p.Name, p.Role, systemsOrAll(p.Systems) + describeCopiesOf(p.CopiesOf), since, p.InvitedBy, p.ID[:min(8, len(p.ID))]})
 			}
 			return c.printJSONOrText(people, plainTable(c.paint(), c.wrapWidth(), []string{"NAME", "ROLE", "SYSTEMS", "ACCESS", "INVITED BY", "KEY"}, rows))
 		}),
@@ -109,7 +121,8 @@ func newPeopleInviteCommand(c *console) *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&req.Role, "role", "reader", "`ROLE`: reader, deployer or admin")
-	cmd.Flags().StringSliceVar(&req.Systems, "system", nil, "limit the access to the system `NAME` (repeatable; default: all systems)")
+	cmd.Flags().StringSliceVar(&req.Systems, "system", nil, "limit the access to the system `NAME`, which may end with * (repeatable; default: all systems)")
+	addCopiesOfFlag(cmd, &req.CopiesOf)
 	cmd.Flags().DurationVar(&req.TTL, "ttl", time.Hour, "`DURATION` for which the token is valid")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"reader", "deployer", "admin"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd

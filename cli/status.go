@@ -82,7 +82,7 @@ func systemFlag(cmd *cobra.Command, system *string) {
 }
 
 func renderStatus(s api.Status, now time.Time, p painter, width int) string {
-	text := statusLine(s, now, p, width) + "\n" + renderDeployed(s, now, width) + renderURLs(s, p)
+	text := statusLine(s, now, p, width) + "\n" + renderDeployed(s, now, width) + renderPreview(s.Preview, now) + renderURLs(s, p)
 	if len(s.Instances) > 0 {
 		text += "\n" + renderInstances(s, now, p, width)
 	}
@@ -101,6 +101,9 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 
 // renderDataWithoutBackup returns a line for each reason why data has no backup.
 func renderDataWithoutBackup(s api.Status, width int) (text string) {
+	if s.Preview != nil && !s.Preview.Expires.IsZero() {
+		return "" // renderPreview has said so
+	}
 	names := map[string][]string{}
 	for _, d := range s.WithoutBackup {
 		name := cmp.Or(d.Path, s.Labels[d.Service], d.Service)
@@ -119,6 +122,16 @@ func renderDataWithoutBackup(s api.Status, width int) (text string) {
 }
 
 // renderDeployed returns a line that says where the running model came from; "" if that is unknown.
+func renderPreview(p *api.Preview, now time.Time) (text string) {
+	if p != nil && p.CopyOf != "" {
+		text = "A copy of " + oneLine(p.CopyOf) + ".\n"
+	}
+	if p != nil && !p.Expires.IsZero() {
+		text += "In no backup, and removed with all its data at " + p.Expires.In(now.Location()).Format("2006-01-02 15:04 MST") + ".\n"
+	}
+	return text
+}
+
 func renderDeployed(s api.Status, now time.Time, width int) string {
 	d := s.Deployed
 	if d == nil || len(s.Instances) == 0 {

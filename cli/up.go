@@ -34,6 +34,7 @@ func newUpCommand(c *console) *cobra.Command {
 			"  isonomia up --build web\n" +
 			"  isonomia pull && isonomia up -d\n" +
 			"  isonomia up --exit-code-from tests\n" +
+			"  isonomia up --system pr-12 --copy-of shop --ttl 3d\n" +
 			"  isonomia up --system shop --pull always   # outside the project's directory",
 	}
 	u.complete(cmd)

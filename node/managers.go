@@ -48,10 +48,11 @@ func (n *Node) openServer() {
 	collector := &gc.Collector{Cluster: n.cluster, Agent: n.agent, Content: n.content, HoldDeployments: n.deployer.HoldForDeletion}
 	restorer := &change.Restorer{Cluster: n.cluster, Agent: n.agent, States: n.states, Store: n.store, Deployer: n.deployer, Snapshots: snapshots, Collector: collector,
 		Recoverer: recoverer, Emit: n.emit, Log: n.log}
+	n.previews = &change.Previews{Restorer: restorer, ManagersKeys: n.upkeep.ManagersKeys}
 	nodes := &change.Nodes{Cluster: n.cluster, Agent: n.agent, Upkeep: n.upkeep, Restorer: restorer, Collector: collector, Emit: n.emit, Log: n.log}
 	n.api = server.New(server.Config{Dir: n.cfg.Dir, Version: Version, Keeper: n.keeper.PID, Log: n.log, Cluster: n.cluster,
 		Store: n.store, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,
-		Deployer: n.deployer, Restorer: restorer, Nodes: nodes, Images: change.Images{Content: n.content}, Snapshots: snapshots, Collector: collector, Recoverer: recoverer,
+		Deployer: n.deployer, Restorer: restorer, Previews: n.previews, Nodes: nodes, Images: change.Images{Content: n.content}, Snapshots: snapshots, Collector: collector, Recoverer: recoverer,
 		Observer: n.observer, Members: n.observer.Members, Alerts: n.alerts, Backups: n.backups, BackupTasks: n.backupTasks, Drills: n.drills,
 		Certificates: n.certificates, Steering: n.steering, Allowed: n.allowed, AnnouncePermissions: n.announcePermissions, CheckImages: n.cfg.CheckImages,
 		Events: n.events, Audit: n.audit, Emit: n.emit, Record: n.record, Barred: n.trust.Barred, GrantLease: n.leader.GrantLease})
@@ -90,7 +91,7 @@ func (n *Node) managerLoops() []func(context.Context) error {
 	}
 	return []func(context.Context) error{n.meter.Run, n.observer.PollVoterPressure, n.alerts.Run, n.certificates.Run, n.certificates.RelayApprovals, n.visitors.Report, n.steering.Hold,
 		asLeader(n.steering.LeadRecords), asLeader(n.steering.LeadAddresses), asLeader(n.visitors.LeadKnocks), asLeader(n.visitors.LeadVisits),
-		asLeader(n.certificates.Lead), asLeader(n.visitors.Lead), asLeader(n.drills.Lead), asLeader(n.backups.Lead)}
+		asLeader(n.certificates.Lead), asLeader(n.visitors.Lead), asLeader(n.drills.Lead), asLeader(n.backups.Lead), asLeader(n.previews.Lead)}
 }
 
 func (n *Node) newUsageMeter() *usage.Meter {

@@ -94,6 +94,7 @@ type Node struct {
 
 	cluster  *cluster.Client
 	deployer *change.Deployer
+	previews *change.Previews
 	managers
 
 	redirecting   redirectSupportCache

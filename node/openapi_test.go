@@ -64,6 +64,7 @@ var notToured = map[string]string{
 	"POST /v1/recover":       "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
 	"POST /v1/reconstruct":   "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
 	"POST /v1/restore/empty": "needs lost data; its answer has the schema of POST /v1/restore/plan",
+	"POST /v1/previews":      "needs containers: see TestPreviews_Long",
 	"POST /v1/promote":       "needs PostgreSQL: see TestPromotionsMatchOpenAPI_Long",
 	"POST /v1/promote/plan":  "needs PostgreSQL: see TestPromotionsMatchOpenAPI_Long",
 }
@@ -277,6 +278,7 @@ func (n tour) snapshots() {
 	n.must(n.PullImport(n.t.Context(), api.PullImportRequest{ImportRequest: source, Node: "n1", Path: dir}))
 	n.get("volumes")
 	n.ask("POST /v1/mounts", `{"service": "files"}`)
+	n.ask("POST /v1/previews/plan", `{"system": "pr-1", "copy_of": "default", "volumes": []}`)
 	n.ask("POST /v1/signal", `{"services": [], "signal": "HUP"}`)
 	n.get("snapshots?service=db", "snapshots/diff?service=db&from=1", "copies?service=db")
 	n.ask("POST /v1/snapshots/salvage", `{"service": "db", "generation": 1}`)

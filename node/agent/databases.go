@@ -3,11 +3,13 @@ package agent
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/image/database"
 	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/model/previews"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -58,6 +60,15 @@ func (a *Agent) DatabasesWithLogins(_ context.Context, instance string) (service
 		}
 	}
 	return services, nil
+}
+
+// DatabasesIn returns the database servers that keep their files in the data of the given instance on this node.
+func (a *Agent) DatabasesIn(_ context.Context, instance string) (all []previews.Database, _ error) {
+	s := a.cfg.Replica.State()
+	for _, db := range a.instances.databasesUsingDataOf(s, s.Instances.At(instance).InstanceSpec) {
+		all = append(all, previews.Database{Service: db.spec.Service, Engine: db.Engine})
+	}
+	return slices.Compact(all), nil
 }
 
 func (i *instances) checkDatabase(ctx context.Context, s *state.State, r state.Instance) error {

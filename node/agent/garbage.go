@@ -335,7 +335,7 @@ func (g *Garbage) awaitDeletion(_ context.Context, _ *state.State, r state.Insta
 // giveUpState takes a last snapshot of a state and ends its custody.
 func (g *Garbage) giveUpState(ctx context.Context, s *state.State, t data.Target) error {
 	r := t.Spec
-	if s.Custody.At(r.CustodyKey()).Node == g.cfg.Node && r.Spec.HostPath == "" { // else the snapshot that is on its way is the last one, or the files stay
+	if s.Custody.At(r.CustodyKey()).Node == g.cfg.Node && r.Spec.HostPath == "" && !s.Previews.At(r.System).IsTemporary() { // else the snapshot that is on its way is the last one, or the files stay
 		if _, err := g.lastSnapshot(ctx, s, t, "before its state was deleted"); disk.IsFull(err) {
 			return errors.Join(errNoRoomForLastSnapshot, err)
 		} else if err != nil {

@@ -313,3 +313,7 @@ func moduleAs[Ability any](all modules, typ string) (able Ability, ok bool) {
 	}
 	return able, ok
 }
+
+func rewriteSQLiteDatabases(ctx context.Context, dir, scratch string) error {
+	return sqlite.RewriteAll(ctx, dir, scratch)
+}

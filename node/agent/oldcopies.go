@@ -154,7 +154,7 @@ func (a *Agent) recordOldCopySaved(r state.Instance, x reconcile.Receipt) {
 // snapshotOldCopyIfNeeded saves an old copy of data that is about to be deleted, unless it is empty or a replica without commits of its own. A host
 // path keeps its files.
 func (g *Garbage) snapshotOldCopyIfNeeded(ctx context.Context, s *state.State, t data.Target, worth state.StrayWorth) error {
-	if is, newest := isReplicaData(s, t); is && !newest || isEmptyServerDir(t) || t.Instance.HostPath != "" {
+	if is, newest := isReplicaData(s, t); is && !newest || isEmptyServerDir(t) || t.Instance.HostPath != "" || s.Previews.At(t.Spec.System).Ending {
 		return nil
 	}
 	return g.saveStraySnapshot(ctx, s, t, worth, reasonBeforeDeletion)

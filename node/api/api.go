@@ -242,6 +242,8 @@ type Status struct {
 	UsedData map[string][]string `json:"used_data,omitempty"`
 	// WithoutBackup lists the data that no backup remote has. A WatchEvent has none.
 	WithoutBackup []UnsavedData `json:"without_backup,omitempty"`
+	// Preview is set if the system is a copy, or expires.
+	Preview *Preview `json:"preview,omitempty"`
 }
 
 // UnsavedData is a volume, database or host path that has no backup.
@@ -474,6 +476,10 @@ type PlanRequest struct {
 	AcceptExits bool `json:"accept_exits,omitempty"`
 	// OneOff is the command for which this deploy starts dependencies and makes volumes. They are placed as if its service were deployed too.
 	OneOff *OneOffModel `json:"one_off,omitempty"`
+	// CopyOf makes a new system a copy of another one. POST /v1/previews copies the data.
+	CopyOf string `json:"copy_of,omitempty"`
+	// TTL is the time in nanoseconds after which a new system or a copy is removed with all its data. 0 ends the expiry.
+	TTL *time.Duration `json:"ttl,omitempty"`
 }
 
 // MaxExplained bounds the services that a plan explains.

@@ -20,6 +20,8 @@ type AccessToken struct {
 	By      string    `json:"by"`
 	Owner   string    `json:"owner,omitempty"` // the person whose revoked access also revokes this token
 	Token   string    `json:"token,omitempty"` // the secret; only in the answer that creates it
+	// CopiesOf are further systems, of which only anonymised copies may be made.
+	CopiesOf []string `json:"copies_of,omitempty"`
 }
 
 // AccessTokenRequest is the body of POST /v1/api-tokens.
@@ -28,6 +30,8 @@ type AccessTokenRequest struct {
 	Role    string        `json:"role,omitempty"`    // default reader
 	Systems []string      `json:"systems,omitempty"` // default: the systems that the caller may access
 	TTL     time.Duration `json:"ttl,omitempty"`     // nanoseconds; default 90 days, or until the caller's token expires
+	// CopiesOf are further systems, of which only anonymised copies may be made.
+	CopiesOf []string `json:"copies_of,omitempty"`
 }
 
 // Authorities is the answer of GET /v1/ca: the certificates (PEM) of the CAs that sign for HTTPS listeners.

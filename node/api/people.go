@@ -47,6 +47,8 @@ type Person struct {
 	InvitedBy string     `json:"invited_by"`
 	Since     *time.Time `json:"since,omitempty"`
 	Expires   *time.Time `json:"expires,omitempty"` // of an invitation
+	// CopiesOf are further systems, of which only anonymised copies may be made.
+	CopiesOf []string `json:"copies_of,omitempty"`
 }
 
 // Invitation is the body of POST /v1/people. The answer is TokenCreated: the token is for one login.
@@ -55,6 +57,8 @@ type Invitation struct {
 	Role    string        `json:"role"` // default reader
 	Systems []string      `json:"systems,omitempty"`
 	TTL     time.Duration `json:"ttl"` // nanoseconds, default one hour
+	// CopiesOf are further systems, of which only anonymised copies may be made.
+	CopiesOf []string `json:"copies_of,omitempty"`
 }
 
 // Entrance returns the managers' addresses, for later connections.

@@ -53,6 +53,8 @@ type ProjectRequest struct {
 	Generation uint64 `json:"generation,omitempty"`
 	// WithSecrets asks for DeployedProject.Secrets. It has no effect on an outline.
 	WithSecrets bool `json:"with_secrets,omitempty"`
+	// CopyOf asks an outline for DeployedProject.Source, for a system that is to become a copy.
+	CopyOf string `json:"copy_of,omitempty"`
 }
 
 // DeployedProject is the answer to POST /v1/project.
@@ -81,6 +83,10 @@ type DeployedProject struct {
 	Translation *Translation `json:"translation,omitempty"`
 	// Nodes lists the permissions that the system's nodes grant to containers now.
 	Nodes []ContainerRights `json:"nodes,omitempty"`
+	// Source is set if the system is a copy.
+	Source *CopySource `json:"source,omitempty"`
+	// IsTemporary says that the system has an expiry.
+	IsTemporary bool `json:"is_temporary,omitempty"`
 }
 
 // Project returns the Compose project of a deployment. The error has CodeNotFound if the deployment was not made from one.

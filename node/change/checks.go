@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/previews"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -84,7 +85,7 @@ func checkUseOfForeignResources(ctx context.Context, s *state.State, u *change, 
 		model = stored
 	}
 	uses := plan.NewUses(&u.plan, s, model, u.draft.Excluded)
-	if err := authorize(ctx, s, &u.plan, uses); err != nil {
+	if err := cmp.Or(checkApartFromSource(previews.With(s, u.terms), u.plan.System, uses), authorize(ctx, s, &u.plan, uses)); err != nil {
 		return err
 	}
 	for _, use := range uses {

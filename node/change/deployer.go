@@ -103,8 +103,9 @@ func (n *Deployer) Plan(ctx context.Context, req api.PlanRequest, authorize Auth
 		u.changesSecrets = true
 	}
 	out := apiPlan(s, u)
-	out.FailureCost = cost
-	out.SameFailureCost = keepsFailureCost(s, u, cost, voters)
+	if !u.terms.Preview.IsTemporary() {
+		out.FailureCost, out.SameFailureCost = cost, keepsFailureCost(s, u, cost, voters)
+	}
 	if out.SQL = sql; req.Kind == state.KindRollback {
 		out.SQL = n.sqlPlansForRollback(brief, s, u)
 	}
@@ -230,7 +231,8 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 	sys, first := s.Systems.At(system), n.queues.waitsFor(s, system, u.draft.Kind, req.Ticket, time.Now())
 	switch {
 	case u.same:
-		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}, n.updateComposeProject(ctx, s, req, u.draft.Source)
+		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true},
+			cmp.Or(n.storePreviewTerms(ctx, u.terms), n.updateComposeProject(ctx, s, req, u.draft.Source))
 	case len(u.strangers) > 0 && !req.Replace:
 		return api.DeployReply{}, &api.Error{Code: api.CodeConflict, Where: system,
 			Message: fmt.Sprintf("this deployment has nothing to do with what runs as system %s, and would stop these services: %s", system, strings.Join(u.strangers, ", ")),
@@ -256,6 +258,9 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 		if d.Source.Project, err = n.Vault.SealProject(s, system, req.Project); err != nil {
 			return api.DeployReply{}, err
 		}
+	}
+	if err := n.storePreviewTerms(ctx, u.terms); err != nil {
+		return api.DeployReply{}, err
 	}
 	res, err := n.proposeAll(ctx, u.plan.Commands(d))
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
+	"github.com/isonomia-mesh/isonomia/model/previews"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
@@ -47,6 +48,9 @@ type change struct {
 	// renamesVolumes says that a deploy has other names for its volumes than the newest intent, and so must be sent even if nothing else differs.
 	renamesVolumes bool
 
+	// terms says whether the system of a deploy is a copy, and when it expires.
+	terms state.SetPreview
+
 	skippedSnapshots []string // see api.Plan.SkippedSnapshots
 }
 
@@ -62,7 +66,13 @@ func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 	}
 	switch req.Kind {
 	case state.KindDeploy, "":
-		return planDeploy(s, system, req, schemas)
+		terms, err := previewTerms(s, system, req)
+		if err != nil {
+			return change{}, err
+		}
+		u, err := planDeploy(previews.With(s, terms), system, req, schemas)
+		u.terms, u.plan.Notes = terms, append(u.plan.Notes, describePreview(terms, req.TTL)...)
+		return u, err
 	case state.KindUndeploy:
 		return planUndeploy(s, system, req.Services, req.KeepDependents)
 	case state.KindRollback:

@@ -39,9 +39,11 @@ func (n *Deployer) ProjectOutline(ctx context.Context, req api.ProjectRequest) (
 	s, system := n.Cluster.State(), cluster.SystemOf(req.System)
 	out, err := n.Project(ctx, req)
 	if api.CodeOf(err) == api.CodeNotFound { // s was read first, so a project that is deployed meanwhile outdates this answer
-		return api.DeployedProject{System: system, Intent: s.Systems.At(system).Intent, Translation: &api.Translation{}, Nodes: containerRights(s, system)}, nil
+		out, err = api.DeployedProject{System: system, Intent: s.Systems.At(system).Intent, Translation: &api.Translation{}, Nodes: containerRights(s, system)}, nil
 	}
-	out.Project = out.Project.Outline()
+	if out.Project = out.Project.Outline(); err == nil && out.Source == nil {
+		out.Source, err = describeCopySource(s, system, req.CopyOf)
+	}
 	return out, err
 }
 
@@ -59,11 +61,13 @@ func (n *Deployer) readComposeProject(_ context.Context, req api.ProjectRequest)
 	}
 	newest, _ := s.Intent(req.System, s.Systems.At(req.System).Intent)
 	project, err := n.Vault.OpenProject(req.System, in.Source.Project)
+	source, _ := describeCopySource(s, req.System, "") // only a new source can be refused
 	format := query.FormatOf(in.Source)
 	translation := &api.Translation{TraefikLabels: format.TraefikLabels == state.TraefikLabelsApply, PrivateNetworks: format.FirstTranslation}
 	return api.DeployedProject{System: req.System, Generation: in.Last, Intent: newest.Number, At: in.At, By: in.By, Project: project, Undeployed: in.Excluded,
-		Model: string(in.Source.Files[api.ComposeModelFile]), Packages: in.Packages, Down: len(newest.Source.Files) == 0,
-		Labels: view.Labels(s, req.System).Services, Translation: translation, Nodes: containerRights(s, req.System), OneOffVolumes: oneOffVolumes(s, req.System)}, err
+		Model: string(in.Source.Files[api.ComposeModelFile]), Packages: in.Packages, Down: len(newest.Source.Files) == 0, Source: source,
+		IsTemporary: s.Previews.At(req.System).IsTemporary(),
+		Labels:      view.Labels(s, req.System).Services, Translation: translation, Nodes: containerRights(s, req.System), OneOffVolumes: oneOffVolumes(s, req.System)}, err
 }
 
 func oneOffVolumes(s *state.State, system string) (names []string) {

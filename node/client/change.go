@@ -270,8 +270,17 @@ func (c *Client) planAndSend(ctx context.Context, plans *planApprover, d *Deploy
 			return err
 		}
 	}
+	if p := ch.prepared; p != nil && len(p.copied) > 0 {
+		if err := p.fillCopy(ctx); err != nil {
+			return err
+		}
+		plans.isNextApproved = true
+		if d.Plan, err = plans.nextApprovedPlan(ctx); err != nil {
+			return err
+		}
+	}
 	d.UpdatesProject = plans.updatesProject
-	if d.Plan.Settled != nil && !d.UpdatesProject {
+	if d.Plan.Settled != nil && !d.UpdatesProject && ch.Request.TTL == nil {
 		d.DeployReply = *d.Plan.Settled
 		return nil
 	}

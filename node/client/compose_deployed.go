@@ -32,8 +32,8 @@ func (p *preparation) loadProject(ctx context.Context, opts compose.Options) (*M
 	if err != nil {
 		return nil, p.preferProjectErrors(ctx, opts, err)
 	}
-	if p.last = nil; last.Model != "" {
-		p.last, opts.Deployed = last, last
+	if p.last, p.source, opts.Deployed = nil, last.Source, last; last.Model != "" {
+		p.last = last
 	}
 	load := compose.Load
 	if p.FromCluster {
@@ -89,7 +89,7 @@ func (p *preparation) confirmJoinedNetworks() error {
 // lastDeployment returns the Compose project last deployed as the system, which has no Model if there is none. If the project's files are on this
 // machine, it fetches only an outline at first, because the audit log records who has read the stored files and values.
 func (p *preparation) lastDeployment(ctx context.Context, system string) (last *compose.Deployed, err error) {
-	req := api.ProjectRequest{System: system}
+	req := api.ProjectRequest{System: system, CopyOf: p.CopyOf}
 	last = &compose.Deployed{Secret: p.deployedSecrets(ctx, system), Differing: func(secrets map[string]string) (map[string]uint64, error) {
 		differences, err := p.compareWithCluster(ctx, &Change{Request: api.PlanRequest{System: system}, Secrets: secrets})
 		return differences.Versions, err

@@ -35,7 +35,7 @@ func (p *preparation) askToRemoveLostVariables() (remove bool, err error) {
 // checkSystemHasOwnVariables refuses a second system of a project that has its own --env-file, while its services would still get the first one's .env.
 func (p *preparation) checkSystemHasOwnVariables(ctx context.Context, system string, opts compose.Options) error {
 	readers := p.project.ReadersOfReplacedEnvFile()
-	if len(readers) == 0 {
+	if len(readers) == 0 || p.source != nil {
 		return nil
 	}
 	var first string // the system that a plain up deploys from this directory

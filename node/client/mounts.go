@@ -70,7 +70,7 @@ func (p *preparation) sendMounts(ctx context.Context, mounts []*compose.ProjectF
 	var all []*mountUpload
 	for _, files := range mounts {
 		m := &mountUpload{ProjectFiles: files}
-		if err := p.examineMount(ctx, m, timelines.Standing(has.Standings[m.Service]), given[m.Service] != ""); err != nil {
+		if err := p.examineMount(ctx, m, timelines.Standing(has.Standings[m.Service]), given[m.Service] != "" || p.withoutLocalFiles[m.Service]); err != nil {
 			return m.wrapError(err)
 		}
 		all = append(all, m)

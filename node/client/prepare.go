@@ -54,6 +54,10 @@ type DeployOptions struct {
 	Imports                []string // each is VOLUME=SOURCE
 	FromDocker, StartEmpty bool
 
+	// CopyOf makes a new system a copy of another one. After TTL, a new system or a copy is removed with all its data; 0 ends the expiry.
+	CopyOf string
+	TTL    *time.Duration
+
 	// These say what becomes of edits of mounted files and directories in which containers have changed something.
 	CopyEdits, ForgetEdits bool
 
@@ -82,6 +86,11 @@ type preparation struct {
 
 	hostPaths       *hostPathFinder // nil for an HCL model
 	deferredImports []volumeImport  // those that wait until the plan is approved
+
+	source *api.CopySource  // nil unless the system is a copy
+	copied []api.CopyVolume // the volumes that get the source's data once the plan is approved
+	// withoutLocalFiles names the new volumes of a copy that get the source's data, or none.
+	withoutLocalFiles map[string]bool
 }
 
 func (c *Client) newPreparation(dir string, opts DeployOptions) *preparation {
@@ -89,7 +98,7 @@ func (c *Client) newPreparation(dir string, opts DeployOptions) *preparation {
 		opts.Getenv = os.Getenv
 	}
 	p := &preparation{Client: c, DeployOptions: opts, dir: dir}
-	p.change = &Change{Request: api.PlanRequest{Kind: api.KindDeploy, System: cmp.Or(opts.System, opts.DefaultSystem, api.DefaultSystem)}, prepared: p}
+	p.change = &Change{Request: api.PlanRequest{Kind: api.KindDeploy, System: cmp.Or(opts.System, opts.DefaultSystem, api.DefaultSystem), CopyOf: opts.CopyOf, TTL: opts.TTL}, prepared: p}
 	return p
 }
 
@@ -127,12 +136,16 @@ func (p *preparation) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := p.planCopy(ctx); err != nil {
+		return err
+	}
 	if err := p.uploadMounts(ctx); err != nil {
 		return err
 	}
 	if err := p.nameVolumes(ctx); err != nil {
 		return err
 	}
+	defer p.announceCopiedVolumes()
 	return p.importVolumeData(ctx, m.Config)
 }
 
@@ -254,6 +267,8 @@ func (p *preparation) checkOptions() error {
 		return usagef("use only one of the two flags", "--build and --no-build exclude each other, so they cannot be used together")
 	case p.NoRecreate && (p.Recreate || p.RecreateDeps):
 		return usagef("use only one of the flags", "--no-recreate cannot be combined with --force-recreate or --always-recreate-deps")
+	case p.CopyOf != "" && (p.FromDocker || p.FromCluster):
+		return usagef("run the command in a checkout of the project, without --from-docker", "--copy-of needs the Compose files on this machine, and no other source of data")
 	case p.CopyEdits && p.ForgetEdits:
 		return usagef("use only one of the two flags", "--copy-edits and --forget-edits exclude each other, so they cannot be used together")
 	}
@@ -264,6 +279,9 @@ func (p *preparation) checkOptions() error {
 func (p *preparation) applyDeployOptions(ctx context.Context, m *Model) error {
 	if m.Compose == nil && len(p.Services) > 0 {
 		return usagef("deploy the whole HCL model, without naming services", "only the services of a Compose file can be deployed one by one")
+	}
+	if m.Compose == nil && p.CopyOf != "" {
+		return usagef("copy the data of an HCL model with restore --from-system", "--copy-of applies only to a Compose project")
 	}
 	if m.Compose == nil && (p.NoRecreate || p.NoStart || len(p.Compose.Scale) > 0) {
 		return usagef("change the HCL model instead", "create, --no-start, --no-recreate and --scale apply only to a Compose file")

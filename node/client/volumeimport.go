@@ -154,7 +154,7 @@ func (p *preparation) findLocalData(ctx context.Context, m *config.Model) (found
 	}
 	anonymous := sync.OnceValue(func() map[compose.MountPoint]string { return p.project.DockerAnonymousVolumes(ctx) })
 	for _, at := range project.NewAnonymousVolumes() {
-		if anonymous()[at] != "" {
+		if p.source == nil && anonymous()[at] != "" {
 			found.anonymous = append(found.anonymous, at)
 		}
 	}
@@ -170,6 +170,7 @@ func (p *preparation) findLocalData(ctx context.Context, m *config.Model) (found
 		v := volumeImport{Data: project.Data[name], service: name, holder: m.VolumeHolder(name), isGiven: given[name] != "",
 			standing: timelines.Standing(has.Standings[name]), wasImported: slices.Contains(has.Imported, name)}
 		switch isOutdated := v.standing == timelines.VolumeKept && v.HostPath.WasMounted; {
+		case p.source != nil && !v.isGiven && (p.withoutLocalFiles[name] || v.Docker != "" || v.HostPath.Path != ""): // what is on this machine belongs to the source
 		case v.standing.HasData() && !isOutdated && !v.isGiven && !p.FromDocker:
 		case v.HostPath.Path == "" || strings.HasPrefix(given[name], dockerVolumePrefix) || v.standing == timelines.VolumeDeployed:
 			found.volumes = append(found.volumes, v.locateLocalData(ctx, given[name], anonymous))

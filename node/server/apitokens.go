@@ -21,7 +21,7 @@ const (
 )
 
 func describeAPIToken(t state.APIToken) api.AccessToken {
-	return api.AccessToken{Name: t.Name, Role: t.Role, Systems: t.Systems, Created: t.Created, Expires: t.Expires, By: t.By, Owner: t.Owner}
+	return api.AccessToken{Name: t.Name, Role: t.Role, Systems: t.Systems, CopiesOf: t.CopiesOf, Created: t.Created, Expires: t.Expires, By: t.By, Owner: t.Owner}
 }
 
 func (n *Server) getAPITokens(r *http.Request) (any, error) {
@@ -48,11 +48,6 @@ func checkAPITokenRequest(req api.AccessTokenRequest) error {
 	case len(req.Systems) > maxAPITokenSystems:
 		return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("an API token can be limited to at most %d systems", maxAPITokenSystems)}
 	}
-	for _, system := range req.Systems {
-		if !state.ValidSystem(system) {
-			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.80q is not a valid system name", system), Hint: config.NameHint}
-		}
-	}
 	return nil
 }
 
@@ -61,7 +56,7 @@ func (n *Server) postAPIToken(r *http.Request) (any, error) {
 	ctx := r.Context()
 	req, err := decode[api.AccessTokenRequest](r)
 	req.Role = cmp.Or(req.Role, state.RoleReader)
-	if err := cmp.Or(err, checkAPITokenRequest(req)); err != nil {
+	if err := cmp.Or(err, checkAPITokenRequest(req), n.checkRightsToSystems(req.Role, req.Systems, req.CopiesOf)); err != nil {
 		return nil, err
 	}
 	s, err := fresh.Read(ctx, n.cluster.Replica, func(string) bool { return false })
@@ -69,10 +64,10 @@ func (n *Server) postAPIToken(r *http.Request) (any, error) {
 		return nil, err
 	}
 	secret, now := api.APITokenPrefix+rand.Text(), time.Now().UTC()
-	t := state.APIToken{ID: access.TokenID(secret), Name: req.Name, Role: req.Role, Systems: req.Systems, Created: now,
+	t := state.APIToken{ID: access.TokenID(secret), Name: req.Name, Role: req.Role, Systems: req.Systems, CopiesOf: req.CopiesOf, Created: now,
 		Expires: now.Add(cmp.Or(req.TTL, defaultAPITokenLife)), By: access.Asker(ctx, ""), Maker: access.Person(ctx)}
 	if maker, _ := s.Principal(t.Maker); len(t.Systems) == 0 {
-		t.Systems = maker.Systems
+		t.Systems, t.CopiesOf = maker.Systems, maker.CopiesOf
 	}
 	if parent, ok := s.APITokens.Get(t.Maker); ok && req.TTL == 0 && parent.Expires.Before(t.Expires) {
 		t.Expires = parent.Expires

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -16,14 +17,14 @@ import (
 )
 
 func (n *Server) postPlan(ctx context.Context, req api.PlanRequest) (api.Plan, error) {
-	if err := decodeModelFilesToUTF8(req.Files); err != nil {
+	if err := cmp.Or(n.checkMayCopy(ctx, req.CopyOf), decodeModelFilesToUTF8(req.Files)); err != nil {
 		return api.Plan{}, err
 	}
 	return n.cfg.Deployer.Plan(ctx, req, n.authorizeUses)
 }
 
 func (n *Server) postDeploy(ctx context.Context, req api.DeployRequest) (api.DeployReply, error) {
-	if err := decodeModelFilesToUTF8(req.Files); err != nil {
+	if err := cmp.Or(n.checkMayCopy(ctx, req.CopyOf), decodeModelFilesToUTF8(req.Files)); err != nil {
 		return api.DeployReply{}, err
 	}
 	return n.cfg.Deployer.Deploy(ctx, req, n.authorizeUses)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -28,6 +29,7 @@ func (n *Server) judges() map[string]access.Judge {
 		"drainNode":        judgeWithRequest(drainResult),
 		"recoverSite":      judgeWithRequest(siteRecoveryResult),
 		"build":            judge(buildResult),
+		"fillPreview":      judge(fillResult),
 		"collectGarbage":   judge(collectionResult),
 		"checkStores":      judge(storeCheckResult),
 		"checkImages":      judge(imageCheckResult),
@@ -113,6 +115,10 @@ func drillResult(last api.DrillEvent) access.Result {
 		return doneUnless(last.Result.String())
 	}
 	return doneUnless()
+}
+
+func fillResult(last api.FillEvent) access.Result {
+	return buildResult(api.BuildEvent{Error: last.Error, Output: strings.Join(slices.Collect(maps.Values(last.Imports)), "")})
 }
 
 func buildResult(last api.BuildEvent) access.Result {

@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/build"
+	"github.com/isonomia-mesh/isonomia/node/change"
 	"github.com/isonomia-mesh/isonomia/node/data/backup"
 	"github.com/isonomia-mesh/isonomia/node/data/drill"
 	"github.com/isonomia-mesh/isonomia/node/data/gc"
@@ -32,7 +33,8 @@ func (n *Server) peerHandlers() []rpc.Handler {
 	objects := http.NewServeMux()
 	n.cfg.Content.HandleBlobs(objects)
 	return slices.Concat(n.cfg.Deployer.PeerHandlers(), n.cfg.Restorer.PeerHandlers(), n.cfg.Nodes.PeerHandlers(), n.cfg.Observer.PeerHandlers(),
-		n.cfg.BackupTasks.PeerHandlers(), []rpc.Handler{
+		n.cfg.BackupTasks.PeerHandlers(), n.cfg.Previews.PeerHandlers(), []rpc.Handler{
+			rpc.ServeStream(change.CallFill, n.fillCopy),
 			rpc.Serve(rpc.Forward, withCaller(n.cluster.Raft.HandleForward)),
 			rpc.Serve(rpc.ReadIndex, func(ctx context.Context, _ rpc.None) (uint64, error) { return n.cluster.Raft.HandleReadIndex(ctx) }),
 			rpc.Serve(rpc.Lease, n.handleLease),

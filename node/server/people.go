@@ -82,11 +82,11 @@ func (n *Server) getPeople(*http.Request) (any, error) {
 	out := []api.Person{}
 	s := n.cluster.State()
 	for id, p := range s.People.All() {
-		out = append(out, api.Person{ID: id, Name: p.Name, Role: p.Role, Systems: p.Systems, InvitedBy: p.By, Since: &p.Since})
+		out = append(out, api.Person{ID: id, Name: p.Name, Role: p.Role, Systems: p.Systems, CopiesOf: p.CopiesOf, InvitedBy: p.By, Since: &p.Since})
 	}
 	for _, t := range s.Tokens.All() {
 		if state.IsPersonRole(t.Role) && t.UsesLeft > 0 && t.Expires.After(time.Now()) {
-			out = append(out, api.Person{Name: t.Person, Role: t.Role, Systems: t.Systems, InvitedBy: t.By, Expires: &t.Expires})
+			out = append(out, api.Person{Name: t.Person, Role: t.Role, Systems: t.Systems, CopiesOf: t.CopiesOf, InvitedBy: t.By, Expires: &t.Expires})
 		}
 	}
 	slices.SortFunc(out, func(a, b api.Person) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
@@ -104,12 +104,10 @@ func (n *Server) postInvite(ctx context.Context, req api.Invitation) (any, error
 	case req.Role == state.RoleAdmin && len(req.Systems) > 0:
 		return nil, &api.Error{Code: api.CodeUsage, Message: "an admin has rights on the whole cluster, and cannot be limited to some systems"}
 	}
-	for _, system := range req.Systems {
-		if err := cluster.CheckSystem(system); err != nil {
-			return nil, err
-		}
+	if err := n.checkRightsToSystems(req.Role, req.Systems, req.CopiesOf); err != nil {
+		return nil, err
 	}
-	return n.createToken(ctx, state.Token{Role: req.Role, Person: req.Name, Systems: req.Systems, UsesLeft: 1, By: access.Asker(ctx, "")}, req.TTL)
+	return n.createToken(ctx, state.Token{Role: req.Role, Person: req.Name, Systems: req.Systems, CopiesOf: req.CopiesOf, UsesLeft: 1, By: access.Asker(ctx, "")}, req.TTL)
 }
 
 func (n *Server) deletePerson(r *http.Request) (any, error) {

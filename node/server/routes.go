@@ -171,7 +171,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 		ID: "readProject", Summary: "Read the Compose files of a deployment",
 		Body: route.JSON[api.ProjectRequest](), Answer: route.JSON[api.DeployedProject](),
 	}, {
-		Pattern: "POST /v1/project/outline", Right: access.Deploy, Handler: handle(asked(n.cfg.Deployer.ProjectOutline)),
+		Pattern: "POST /v1/project/outline", Right: access.Deploy, Handler: handle(asked(n.outlineProject)),
 		ID: "outlineProject", Summary: "Read a Compose deployment without its files and values",
 		Details: "`model` is empty if no Compose project was deployed as the system.",
 		Body:    route.JSON[api.ProjectRequest](), Answer: route.JSON[api.DeployedProject](),
@@ -299,6 +299,15 @@ func (n *Server) packageRoutes() []route.Route {
 		Params: route.Params{uploadHeader},
 		Answer: route.Empty(),
 	}, {
+		Pattern: "POST /v1/previews/plan", Right: access.Deploy, Handler: handle(asked(n.planCopy)),
+		ID: "planPreview", Summary: "Tell what a copy would get of its source's data",
+		Body: route.JSON[api.CopyPlanRequest]("copy_of"), Answer: route.JSON[api.CopyPlan](),
+	}, {
+		Pattern: "POST /v1/previews", Right: access.Deploy, Handler: n.postFillCopy,
+		ID: "fillPreview", Summary: "Copy and anonymise the data of a system for a copy",
+		Details: "Then deploy the copy with the `imports` of the last line.",
+		Body:    route.JSON[api.FillRequest]("copy_of"), Answer: route.Stream[api.FillEvent](),
+	}, {
 		Pattern: "POST /v1/builds", Right: access.Deploy, Handler: n.postBuild,
 		ID: "build", Summary: "Build a package",
 		Params: route.Params{uploadHeader},
@@ -420,7 +429,7 @@ func (n *Server) snapshotRoutes() []route.Route {
 		Details: "The caller needs the required role in both systems.",
 		Body:    route.JSON[api.CopySnapshotRequest]("service"), Answer: route.JSON[api.Snapshot](),
 	}, {
-		Pattern: "POST /v1/gc", Right: access.Operate, Handler: handle(asked(n.cfg.Collector.Collect)),
+		Pattern: "POST /v1/gc", Right: access.Deploy, Handler: handle(asked(n.collectGarbage)),
 		ID: "collectGarbage", Summary: "Delete unused service data, snapshots and packages",
 		Body: route.JSON[api.GCRequest](), Answer: route.JSON[api.GC](),
 	}, {

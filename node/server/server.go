@@ -58,6 +58,7 @@ type Config struct {
 
 	Deployer  *change.Deployer
 	Restorer  *change.Restorer
+	Previews  *change.Previews
 	Nodes     *change.Nodes
 	Images    change.Images
 	Snapshots *snapshotter.Snapshotter

@@ -19,6 +19,9 @@ func Status(s *state.State, system string, seen map[string]agent.Observation) ap
 	if len(instances) == 0 {
 		out.Systems = out.Others
 	}
+	if p, isPreview := s.Previews.Get(system); isPreview {
+		out.Preview = &api.Preview{CopyOf: p.CopyOf, Expires: p.Expires}
+	}
 	still := s.Still()
 	labels := Labels(s, system)
 	out.Compose = labels.Compose

@@ -3,8 +3,11 @@ package data
 import (
 	"context"
 	"io"
+	"math"
+	"sync"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
 )
 
@@ -29,4 +32,49 @@ func (d *Store) Import(ctx context.Context, snap state.Snapshot, from io.Reader,
 	})
 	snap.Ownership, snap.Encrypted = true, key != nil
 	return snap, err
+}
+
+// ImportDir is like Import for the files in a directory, to which nothing writes.
+func (d *Store) ImportDir(ctx context.Context, snap state.Snapshot, dir string) (state.Snapshot, error) {
+	key, err := d.Key(ctx, snap.CustodyKey())
+	if err != nil {
+		return snap, err
+	}
+	err = runWithinDiskBudget(ctx, d.cfg.Objects.Dir(), nil, func(ctx context.Context) error {
+		info, err := d.cfg.Objects.PutState(ctx, dir, snapshotstore.StateOptions{NoCache: true, Quiet: true, Key: key})
+		return describeImport(&snap, info, err)
+	})
+	snap.Ownership, snap.Encrypted = true, key != nil
+	return snap, err
+}
+
+// ImportSnapshot is like Import for the files of another service's snapshot, which must be in reach.
+func (d *Store) ImportSnapshot(ctx context.Context, snap, from state.Snapshot, owners archive.OwnerMap) (state.Snapshot, error) {
+	key, err := d.Key(ctx, snap.CustodyKey())
+	if err != nil {
+		return snap, err
+	}
+	r, w := io.Pipe()
+	var exporting sync.WaitGroup
+	exporting.Go(func() { w.CloseWithError(d.Export(ctx, from, "", w)) })
+	err = runWithinDiskBudget(ctx, d.cfg.Objects.Dir(), nil, func(ctx context.Context) error {
+		unlimited := snapshotstore.Limits{Entries: math.MaxUint64, Files: math.MaxUint64, Bytes: math.MaxUint64} // the tree was accepted when it was first stored
+		info, err := d.cfg.Objects.ImportTar(ctx, r, snapshotstore.ImportOptions{Foreign: true, Owners: owners, Key: key, Limits: unlimited})
+		return describeImport(&snap, info, err)
+	})
+	r.CloseWithError(err)
+	exporting.Wait()
+	snap.Ownership, snap.Encrypted = true, key != nil
+	return snap, err
+}
+
+// UnpackInto writes the files of a snapshot that is in reach into a new directory.
+func (d *Store) UnpackInto(ctx context.Context, snap state.Snapshot, dir string) error {
+	_, err := d.restore(ctx, snap, dir, false)
+	return err
+}
+
+func describeImport(snap *state.Snapshot, info snapshotstore.StateInfo, err error) error {
+	snap.ID, snap.Size, snap.Stored, snap.Files = info.Root.String(), int64(info.Bytes), int64(info.Stored), int64(info.Files) //nolint:gosec // sizes of files
+	return err
 }

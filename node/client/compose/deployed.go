@@ -50,6 +50,12 @@ func (p *Project) setLastDeployment(d *Deployed) {
 	if d == nil {
 		return
 	}
+	if d.Source != nil {
+		p.copy = &Copy{System: d.System, Source: *d.Source}
+	}
+	if d.Model == "" {
+		return
+	}
 	p.deployed.Deployed = *d
 	if d.Project == nil || len(d.Project.Inputs) == 0 {
 		return

@@ -7,6 +7,9 @@ import (
 
 // DockerVolumeNames returns the names that Docker gives to the project's named volumes, by their service in the model.
 func (m *Model) DockerVolumeNames() map[string]api.VolumeName {
+	if m.project.copy != nil { // those names belong to its source
+		return nil
+	}
 	byLabel := map[string]api.VolumeName{}
 	for key, volume := range m.project.spec.Volumes {
 		isDefault := !bool(volume.External) && volume.Name == m.project.spec.Name+"_"+key

@@ -168,6 +168,7 @@ func (t *translator) writeHostPathVolume(name string, writers []*element, isSkip
 	t.writeBlock(at, "service", volume, func() {
 		t.writeAttribute(at, "type", "volume")
 		t.writeAttribute(at, attributeHostPath, name)
+		t.copyAttributes(firstLayerWithKey(policy, keyInPreviews), keyInPreviews)
 		t.writeBlock(at, "state", "", func() {
 			if isSkipped {
 				t.copyAttributes(policy[0], "managed")

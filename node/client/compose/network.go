@@ -46,7 +46,7 @@ func (t *translator) sharedNetworks(s *service) (names []string) {
 // sharedName returns the name by which other projects join a network, or "" if the network is the project's own.
 func (t *translator) sharedName(key string) string {
 	n := t.project.spec.Networks[key]
-	if !bool(n.External) && n.Name == t.project.spec.Name+"_"+key {
+	if !bool(n.External) && n.Name == t.project.spec.Name+"_"+key || t.project.copy.leavesNetwork(n.Name) {
 		return ""
 	}
 	return n.Name
@@ -189,6 +189,7 @@ func (t *translator) addPublishedPort(s *service, given types.ServicePortConfig,
 	if p.number, err = strconv.Atoi(first); err != nil {
 		t.addError(p.at, "Set published to a port number or a range of ports.", "%q cannot be published", given.Published)
 	}
+	p.number = t.project.copy.port(p.number)
 	protocol := strings.ToLower(given.Protocol)
 	if protocol != "tcp" && protocol != "udp" {
 		t.addError(p.at, "Use the protocol tcp or udp.", "a port cannot have the protocol %q", given.Protocol)

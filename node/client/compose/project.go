@@ -45,7 +45,7 @@ type Options struct {
 	Scale map[string]int
 	// OneOff, if set, makes the translation describe the container of a one-off command.
 	OneOff *OneOff
-	// Deployed is the project's last deployment. It is nil if there is none, or if no cluster was asked.
+	// Deployed is the project's last deployment, which has no Model if there is none. It is nil if no cluster was asked.
 	Deployed *Deployed
 	// NamesSystem is true if the command line names no system, so that the project's name selects the system.
 	NamesSystem bool
@@ -106,6 +106,8 @@ type Project struct {
 	markedEnvironments map[string]types.Mapping // the marked variables of each service
 	withoutReplicas    []string                 // the services with a scale of 0
 	scaledToZero       []types.ServiceConfig    // their definitions, which spec lacks
+
+	copy *Copy // nil unless the project is deployed as a copy
 
 	oneOff           *OneOff
 	localOneOffPaths []string // the sources of its mounts that are on this machine
@@ -199,7 +201,7 @@ func (p *Project) readDocuments(opts Options) (Options, types.ConfigDetails) {
 		p.deployed.Name = "" // forget the deployed project's name, because it would make the command act on another system
 	}
 	p.namedEnvFiles = opts.EnvFiles
-	if dotEnv := firstExistingFile(opts.Dir, []string{defaultEnvFile}); len(opts.EnvFiles) == 0 && dotEnv != "" && !p.fromCluster {
+	if dotEnv := firstExistingFile(opts.Dir, []string{defaultEnvFile}); len(opts.EnvFiles) == 0 && dotEnv != "" && !p.fromCluster && p.copy == nil {
 		opts.EnvFiles = []string{dotEnv}
 	}
 	opts.EnvFiles = p.withMissingEnvFiles(opts.EnvFiles, len(p.namedEnvFiles) > 0)
@@ -281,6 +283,7 @@ func (p *Project) runComposeLoader(ctx context.Context, details types.ConfigDeta
 		}
 	}
 	p.applyScale()
+	p.turnOffSchedules()
 	p.applyOneOff()
 	for _, name := range state.SortedKeys(p.spec.Services) {
 		s := p.spec.Services[name]

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"cmp"
+	"context"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,6 +24,8 @@ type ProjectFiles struct {
 	Private     []PrivateCopy
 
 	projectDir string
+	// skipsIgnored leaves out what git ignores, which may be raw data of the source of an anonymised copy.
+	skipsIgnored bool
 }
 
 // PrivateCopy is a deployed container's own copy of a file, which the deployment replaces.
@@ -34,7 +37,7 @@ type PrivateCopy struct {
 
 func (t *translator) listProjectFiles(s *storageService) {
 	t.mounted[s.name] = &ProjectFiles{Service: s.name, Path: s.path, Shown: t.displayPath(s.path), IsVolume: s.isVolume, IsFile: t.isFile(s.path),
-		IsMissing: t.isMissing(s.path), ForUser: s.data.ForUser, Private: s.private, projectDir: t.project.Dir}
+		IsMissing: t.isMissing(s.path), ForUser: s.data.ForUser, Private: s.private, projectDir: t.project.Dir, skipsIgnored: s.isVolume && t.project.copy.isAnonymised()}
 }
 
 // Mounts returns the mounted files and directories of the services that this deployment takes from the Compose files.
@@ -65,8 +68,13 @@ func (f *ProjectFiles) Source() (listing.Source, error) {
 	if rel, containsProject := relativeInside(f.Path, f.projectDir); containsProject {
 		repositories = []string{".git", filepath.ToSlash(filepath.Join(rel, ".git"))}
 	}
+	var ignored map[string]bool
+	if f.skipsIgnored {
+		ignored = ignore.Git{Dir: f.Path}.Ignored(context.Background())
+		delete(ignored, ".") // the client has decided about a directory that is ignored as a whole
+	}
 	return listing.Source{Path: f.Path, Skip: func(rel string, isDir bool) bool {
-		return slices.Contains(repositories, rel) || rules.Skips(rel, isDir)
+		return ignored[rel] || slices.Contains(repositories, rel) || rules.Skips(rel, isDir)
 	}}, err
 }
 

@@ -67,6 +67,9 @@ type remover struct {
 
 // Plan returns what the command does. Its error is an *api.Error.
 func (d Down) Plan(ctx context.Context) (Removal, error) {
+	if d.Volumes && !d.OnlyAnonymous && len(d.Named) == 0 && d.isPreview() { // the branch that is checked out may lack some of its services
+		d.Files = nil
+	}
 	r := &remover{Down: d, labels: d.History[0].Labels, known: map[string]*config.Service{}, stored: map[*Deployed]*Project{}}
 	r.Kept = map[string]KeptBecause{}
 	if err := r.readHistory(); err != nil {
@@ -134,6 +137,9 @@ func (r *remover) resolveNames() (containers, stores []string, _ error) {
 	}
 	return containers, stores, nil
 }
+
+// isPreview reports whether the system is a copy, or expires. None of its data is then a user's own directory or an external volume.
+func (d Down) isPreview() bool { return d.History[0].Source != nil || d.History[0].IsTemporary }
 
 // containersOfFiles returns the containers that the command is about if it names none.
 func (r *remover) containersOfFiles() (names []string) {
@@ -276,6 +282,9 @@ func (r *remover) isVolumeOf(containers []string, volume string) bool {
 // whyKept returns why a volume is deleted only if it is named, or "". It is external if either the files here or the deployed ones say so: under
 // Docker, removing that key would make the name refer to another volume.
 func (r *remover) whyKept(ctx context.Context, volume string) KeptBecause {
+	if r.isPreview() {
+		return ""
+	}
 	if volumes.IsFormerHostPath(volume) {
 		return KeptFormerHostPath
 	}

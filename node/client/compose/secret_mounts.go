@@ -36,6 +36,8 @@ func (t *translator) placeholderForSecret(name string) string {
 			t.addError(at.withKeys("file"), "Correct the secret's file or its path, or write external: true and set the secret in the cluster.", "%v", err)
 		}
 		return t.recordFileContent(s.File, t.variables.placeholderForPassword("", name, raw))
+	case s.Content == "" && t.project.copy != nil:
+		s.Content = t.project.ownPassword(s.Environment)
 	case s.Content == "" && t.project.standsInForVariables:
 		s.Content, _ = t.project.standInFor(s.Environment, "")
 	case s.Content == "":

@@ -59,7 +59,8 @@ func (t *translator) addService(c *types.ServiceConfig, images map[string]image.
 	s.image, s.Deploy = images[s.name], cmp.Or(c.Deploy, &types.DeployConfig{})
 	_, s.imageIsKnown = images[s.name]
 	s.traefik = readTraefikLabels(c)
-	s.extension = t.parseXIsonomia(s.at, c.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database", "shared_paths", "path_owners", keyTraefikLabels)
+	s.extension = t.parseXIsonomia(s.at, c.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database", "shared_paths", "path_owners", keyTraefikLabels,
+		keyAnonymise, keyInPreviews, keyScheduleInPreviews)
 	s.placement = t.parseNestedMapping(s.extension, "placement", "nodes", "instances", "constraints", "spread", "apart_from")
 	if _, mapping := s.extension.values["database"].(map[string]any); mapping {
 		s.database = t.parseNestedMapping(s.extension, "database", "replicas", "strict")
@@ -85,6 +86,7 @@ func (t *translator) writeService(s *service) {
 		t.writeDependencies(s)
 		t.writeNetworks(s)
 		t.copyAttributes(s.extension, "schedule")
+		t.writeAnonymiser(s)
 		t.writeDatabase(s)
 		t.writeReplicaSettings(s)
 		if s.isJob {

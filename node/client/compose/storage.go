@@ -151,7 +151,7 @@ func formatTmpfs(m mount) string {
 func (t *translator) addNamedVolume(name string) *storageService {
 	at := keyPath{"volumes", name}
 	given := t.project.spec.Volumes[name]
-	own := t.parseXIsonomia(at, given.Extensions, "copies", "mirror", "mirror_free", "strict", "backups")
+	own := t.parseXIsonomia(at, given.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", keyInPreviews)
 	return t.addStorageService("the volume "+name, &storageService{at: at, name: t.volumeNames[label.Volume(name)], isVolume: true, policy: []xIsonomiaMapping{own},
 		data: Data{Docker: given.Name, External: bool(given.External)}})
 }
@@ -214,6 +214,7 @@ func (t *translator) writeStorageService(s *storageService) {
 			t.recordExistingData(s, false)
 		}
 		if s.isVolume {
+			t.copyAttributes(firstLayerWithKey(s.policy, keyInPreviews), keyInPreviews)
 			t.writeBlock(s.at, "state", "", func() { t.writeDataPolicy(s.isForPostgres, s.policy...) })
 		}
 	})

@@ -134,6 +134,9 @@ func (p *Project) substituteVariables(text string, lookup template.Mapping) (str
 		if !ok {
 			value, ok = p.deployedIncludeVariable(name)
 		}
+		if !ok {
+			value, ok = p.valueOfCopy(name, where)
+		}
 		if !ok && p.standsInForVariables {
 			value, ok = p.standInFor(name, text)
 		}
@@ -338,6 +341,9 @@ func (p *Project) serviceEnvironment(s *types.ServiceConfig) types.Mapping {
 
 // readServiceEnvFile returns the variables in earlier plus those of one env_file entry, or nil if there is no such file.
 func (p *Project) readServiceEnvFile(s *types.ServiceConfig, f types.EnvFile, given, earlier types.Mapping) types.Mapping {
+	if p.isSourcesEnvFile(f.Path) {
+		return p.inPlaceOfEnvFile(s, f, given, earlier)
+	}
 	if !bool(f.Required) && !p.fromCluster && !isFile(f.Path) || p.standsInForEnvFile(f.Path) {
 		return nil
 	}

@@ -72,7 +72,7 @@ func (t *translator) findVolumesBelow() {
 	for _, s := range t.services {
 		for _, m := range t.mountsOf(s) {
 			switch source := t.hostPathOf(m); {
-			case source == "" || !rights.IsWithin(source, dirs...):
+			case source == "" || !rights.IsWithin(source, slices.Concat(dirs, t.project.copy.hostPaths())...):
 			case rights.IsDataPath(source):
 				mounted = append(mounted, source)
 			default:

@@ -25,6 +25,11 @@ func (g Git) Ignored(ctx context.Context) map[string]bool {
 	return g.list(ctx, "", "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
 }
 
+// Split returns the files at or below a path that git tracks, and the other files and directories there.
+func (g Git) Split(ctx context.Context, name string) (tracked, others map[string]bool) {
+	return g.list(ctx, "", "ls-files", "-z", ":(literal)"+name), g.list(ctx, "", "ls-files", "-z", "--others", "--directory", "--no-empty-directory", ":(literal)"+name)
+}
+
 func (g Git) list(ctx context.Context, input string, args ...string) map[string]bool {
 	// Turn off core.fsmonitor, through which a repository's configuration could make git run any program.
 	cmd := exec.CommandContext(ctx, "git", append([]string{"-c", "core.fsmonitor=false"}, args...)...)

@@ -29,6 +29,8 @@ type Order struct {
 	AfterSubject int `json:",omitempty"`
 	// AsStream asks the node only to read the tested service's files without storing them, because no node has enough disk space.
 	AsStream bool `json:",omitempty"`
+	// HandsOver asks for the steps that make the copy of a system, in place of any test. It never leaves the node, and requires Whole.
+	HandsOver bool `json:",omitempty"`
 
 	ID      string
 	Version int            // the format version of the cluster State
@@ -56,6 +58,18 @@ type Member struct {
 	Visits   []state.Visit `json:",omitempty"` // the HTTP requests that test the service's ingresses
 	Verify   []string      `json:",omitempty"`
 	Verifier string        `json:",omitempty"` // the service that runs the Verify command; empty if this service's data is not tested
+
+	// The remaining fields are for Order.HandsOver.
+	Anonymise []string     `json:",omitempty"`
+	Database  DatabaseStep `json:",omitzero"`
+	Yields    string       `json:",omitempty"` // the name under which the service's files are handed over at the end
+}
+
+// DatabaseStep is what a database server does for the copy of a system.
+type DatabaseStep struct {
+	Step   Stage // Dumping, Loading, SavingLogins or SettingLogins
+	Engine state.Engine
+	Name   string // the source's server and the copy's find each other's files by it
 }
 
 // IsTested reports whether the restore drill reads, counts and verifies this service's data.
@@ -105,6 +119,15 @@ const (
 	Restoring Stage = "restoring"
 	Starting  Stage = "starting"
 	Verifying Stage = "verifying"
+)
+
+// The further phases of an order that hands over.
+const (
+	Anonymising   Stage = "anonymising in"
+	Dumping       Stage = "dumping"
+	Loading       Stage = "loading the dump into"
+	SavingLogins  Stage = "creating the logins of"
+	SettingLogins Stage = "replacing the logins of"
 )
 
 // Message reports the progress of a restore drill. The last message carries the Report.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -191,6 +192,7 @@ func chosenSystems(old *state.State, named []string) ([]string, error) {
 	for _, secret := range old.Secrets.All() {
 		all[secret.System] = true
 	}
+	maps.DeleteFunc(all, func(name string, _ bool) bool { return old.Previews.At(name).IsTemporary() }) // the backup has none of its data
 	var chosen []string
 	for _, name := range named {
 		if !all[name] {

@@ -51,6 +51,9 @@ func (t *clusterRecovery) planSystem(ctx context.Context, s *state.State, sys *a
 	p.Draft.Source.Project = project
 	p.Draft.ID, p.Draft.By = rand.Text(), t.by
 	cmds := append(buildRecordCommands(t.src.state, p.Draft.Packages), p.Plan.Commands(p.Draft)...)
+	if source := t.src.state.Previews.At(sys.Name).CopyOf; source != "" {
+		cmds = slices.Insert(cmds, 0, state.Command(state.SetPreview{System: sys.Name, Preview: state.Preview{CopyOf: source}}))
+	}
 	then, _ := state.Apply(s, s.Index+1, cmds)
 	t.recordPlacementObstacles(then, sys)
 	return cmds

@@ -456,7 +456,7 @@ func (c *localGroup) addToCatalogue(ctx context.Context, x *groupStore, at time.
 		x.Snapshot, err = x.position.Record(ctx, func(snap *state.Snapshot) {
 			snap.Cut = cut
 			snap.Why = x.why
-			snap.Archive.Routine = !x.part.Wanted
+			snap.Archive.Routine = !x.part.Wanted || x.part.Kind == state.SnapshotRoutine
 		})
 		return x.wrapError(err)
 	}

@@ -301,7 +301,7 @@ func (d *drillRun) newProgressReporter(what string) func(done, total int64) {
 
 // sandboxSpec describes a sandbox that has the drill's data directory at every node's data path, and every node's address on its loopback interface.
 func (d *drillRun) sandboxSpec() sandbox.Spec {
-	spec := sandbox.Spec{Work: inside.Work, Timeout: d.input.Timeout, Dir: filepath.Join(d.cfg.Scratch.dir, "root"), Shared: slices.Clone(d.shared)}
+	spec := sandbox.Spec{Work: inside.Work, Timeout: d.input.Timeout, Dir: d.cfg.Scratch.rootDir(), Shared: slices.Clone(d.shared)}
 	dirs, hosts := map[string]bool{d.cfg.Dir: true}, map[string]bool{}
 	for _, m := range d.input.Members {
 		dirs[cmp.Or(m.Places[0].DataDir, d.cfg.Dir)] = true

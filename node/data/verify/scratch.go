@@ -49,4 +49,6 @@ func (s *Scratch) remove() error {
 	return statedir.Remove(s.dir)
 }
 
+func (s *Scratch) rootDir() string { return filepath.Join(s.dir, "root") }
+
 func (s *Scratch) drillDataDir() string { return filepath.Join(s.dir, "data") }

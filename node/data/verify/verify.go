@@ -59,14 +59,20 @@ type Config struct {
 }
 
 // Verifier runs the verifications and restore drills of one node.
-type Verifier struct{ cfg Config }
+type Verifier struct {
+	cfg     Config
+	copying *Scratch // for the copies of systems, which must not wait for a long verification
+}
 
 // New returns a Verifier. Its scheduled verifications start only with Run.
-func New(cfg Config) *Verifier { return &Verifier{cfg} }
+func New(cfg Config) *Verifier {
+	return &Verifier{cfg, NewScratch(cfg.Scratch.dir+"-copy", cfg.Scratch.log)}
+}
 
 // Run verifies snapshots as they become due.
 func (v *Verifier) Run(ctx context.Context) {
 	v.cfg.Scratch.Use(ctx, func() {}) // deletes the files that a killed agent left
+	v.copying.Use(ctx, func() {})
 	ctx = runner.InBackground(ctx)
 	v.cfg.EachManaged(ctx, func(s *state.State, r state.Instance) {
 		if _, due := snapshots.DueVerification(s, r, time.Now()); !due {

@@ -51,7 +51,7 @@ func (n *Observer) Overview(ctx context.Context, s *state.State, systems []strin
 			st.OtherManagers = out.OtherManagers
 		}
 		st.UsedData = view.UsedData(s, system)
-		if len(st.Remedies) > 0 && st.FailureCost != nil && len(st.FailureCost.Down) == 0 { // "no service goes down" is no good news if they are down already
+		if s.Previews.At(system).IsTemporary() || len(st.Remedies) > 0 && st.FailureCost != nil && len(st.FailureCost.Down) == 0 { // "no service goes down" is no good news if they are down already
 			st.FailureCost = nil
 		}
 		st.NotAnswering = describeUnanswered(s, system, seen.Unanswered)

@@ -48,6 +48,7 @@ type auditedRequestDetails struct {
 
 	Remote     string                     `json:"remote"`
 	FromSystem string                     `json:"from_system"`
+	CopyOf     string                     `json:"copy_of"`
 	FromBackup string                     `json:"from_backup"`
 	Address    string                     `json:"address"`
 	Host       string                     `json:"host"`
@@ -75,7 +76,7 @@ var actionsThatChange = map[string]string{
 }
 
 // operationsThatOnlyLook are audited, but neither change anything nor show a service's data. Clients repeat them, so their entries are folded.
-var operationsThatOnlyLook = []string{"outlineProject", "compareDeployment", "checkImages", "planForward", "findHostPaths", "planCopySnapshot", "planRemote",
+var operationsThatOnlyLook = []string{"outlineProject", "planPreview", "compareDeployment", "checkImages", "planForward", "findHostPaths", "planCopySnapshot", "planRemote",
 	"getDisks", "getProfile", "streamAudit"}
 
 // action describes a request in the words of its sender, for the audit log.
@@ -141,6 +142,8 @@ func (a subject) describeAsCLICommand(path string) string {
 		return "recover the lost writes of " + a.Service + from + ": " + strings.Join(a.Paths, " ")
 	case path == "/v1/snapshots/salvage":
 		return "list the lost writes of " + a.Service + from
+	case path == "/v1/previews":
+		return "copy the data of system " + a.CopyOf
 	case path == "/v1/project":
 		return "read the Compose files" + when(a.WithSecrets, " and their secrets")
 	case path == "/v1/project/outline":

@@ -134,6 +134,12 @@ func MaySee(ctx context.Context, s *state.State, system string) bool {
 	return person == "" || known && (system == "" || p.May(system))
 }
 
+// MayCopy reports whether the caller may make anonymised copies of a system.
+func MayCopy(ctx context.Context, s *state.State, system string) bool {
+	p, known := s.Principal(callerOf(ctx).person)
+	return MaySee(ctx, s, system) || known && p.MayCopy(system)
+}
+
 // MaySeeAll reports whether the caller is not limited to some systems.
 func MaySeeAll(ctx context.Context, s *state.State) bool {
 	p, _ := s.Principal(callerOf(ctx).person)
@@ -178,7 +184,7 @@ func (g Guard) Protect(rule Rule, handler http.HandlerFunc) http.HandlerFunc {
 		}
 		if err == nil && !p.May(cmp.Or(a.System, api.DefaultSystem)) && (!rule.OfNoSystem || rule.FiltersBySystem && a.System != "") {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is %s of %s only, and has no access to other systems", p.Name, p.Role, strings.Join(p.Systems, ", ")),
-				Hint: "Name the system: --system " + p.Systems[0]}
+				Hint: "Name the system: --system " + strings.Replace(p.Systems[0], "*", "NAME", 1)}
 		}
 		isUser := by.person != "" && p.Role != state.RoleMetrics // workers see the tokens for metrics, and could flood the log
 		if isUser && p.Role != "" && g.SignIns != nil && g.SignIns.begins(by, time.Now()) {

@@ -44,3 +44,18 @@ func TestRoleForOneSystem(t *testing.T) {
 		}
 	}
 }
+
+func TestPatternsAndCopies(t *testing.T) {
+	t.Parallel()
+	s := &state.State{}
+	s.People = s.People.Set("key", state.Person{Name: "ci", Role: state.RoleDeployer, Systems: []string{"pr-*"}, CopiesOf: []string{"shop"}})
+	ctx := context.WithValue(t.Context(), callerKey{}, caller{person: "key", name: "ci"})
+	for system, want := range map[string][2]bool{"pr-12": {true, true}, "pr-1*": {true, true}, "shop": {false, true}, "pr": {}, "prod": {}, "p*": {}, "shop2": {}} {
+		if got := [2]bool{MaySee(ctx, s, system), MayCopy(ctx, s, system)}; got != want {
+			t.Errorf("may see and copy %s: %v", system, got)
+		}
+	}
+	if revoked := (&state.State{}); MayCopy(ctx, revoked, "shop") {
+		t.Error("a revoked user may make copies")
+	}
+}

@@ -77,8 +77,8 @@ func (v *Vault) Use(s *state.State) error {
 	var failed error
 	for component, keys := range s.Keys.All() {
 		for _, k := range keys.Keys {
-			name := statePurpose(component, k.Number)
-			if k.Readers[v.cfg.Identity.ID] == nil || v.opened[name] {
+			sealed := string(k.Readers[v.cfg.Identity.ID]) // the numbers begin anew after a system was erased
+			if sealed == "" || v.opened[sealed] {
 				continue
 			}
 			key, err := v.openState(component, k)
@@ -88,7 +88,7 @@ func (v *Vault) Use(s *state.State) error {
 			if v.opened == nil {
 				v.opened = map[string]bool{}
 			}
-			v.opened[name], failed = true, errors.Join(failed, err) // told once
+			v.opened[sealed], failed = true, errors.Join(failed, err) // told once
 		}
 	}
 	v.used = s.Keys

@@ -58,6 +58,8 @@ type Agent struct {
 	Dirs       func(system, id string) (stateDir, runDir string)
 	// Database recognises a database server in an image. dataService is the service that owns the server's data.
 	Database func(*state.State, state.InstanceSpec) (db database.Server, dataService string, ok bool)
+	// RewriteSQLite rewrites the SQLite databases below dir without their old rows. scratch must not exist.
+	RewriteSQLite func(ctx context.Context, dir, scratch string) error
 }
 
 // Node describes the only node in the sandbox, for which an Agent is created.
@@ -120,6 +122,9 @@ func (c *sandboxDrill) run(ctx context.Context) error {
 			return err
 		}
 		pages = c.requestAllPages(ctx)
+	}
+	if c.HandsOver {
+		return c.handOver(ctx)
 	}
 	if err := c.verifyAllData(ctx); err != nil {
 		return err
@@ -187,7 +192,7 @@ func (c *sandboxDrill) sendProgress(stage drill.Stage, m drill.Member) {
 
 func (c *sandboxDrill) setUp(ctx context.Context) (err error) {
 	for dir, mode := range map[string]os.FileMode{"packages": 0o711, "state": 0o755, "run": 0o755, "logs": 0o755, "stage": 0o700, "modules": 0o700} {
-		if err := os.Mkdir(filepath.Join(c.Dir, dir), mode); err != nil {
+		if err := os.MkdirAll(filepath.Join(c.Dir, dir), mode); err != nil {
 			return err
 		}
 	}

@@ -119,7 +119,7 @@ func (c *sandboxDrill) launchService(ctx context.Context, m *drilledService, res
 	m.phase = serviceStarting
 	m.began = time.Now()
 	m.attempts++
-	if m.Spec.IsJob() { // running a job would not test the data
+	if m.Spec.IsJob() || m.runsOnlyItsCommand() { // running a job would not test the data
 		results <- startResult{member: m}
 		return
 	}
@@ -139,6 +139,7 @@ func (c *sandboxDrill) launchService(ctx context.Context, m *drilledService, res
 func (c *sandboxDrill) handleStartResult(ctx context.Context, m *drilledService, err error) error {
 	var exited *activate.ExitedError
 	switch {
+	case m.runsOnlyItsCommand():
 	case err == nil:
 		_, in := c.instanceOf(m.Member)
 		if err = activate.Untried(c.mountHostPath(ctx, m.Member)); err == nil {
@@ -193,7 +194,7 @@ func (c *sandboxDrill) retryFailedStarts() {
 // exitError returns why a service that was up no longer runs, or nil if it runs or has completed its work.
 func (c *sandboxDrill) exitError(ctx context.Context, m *drilledService) error {
 	r, in := c.instanceOf(m.Member)
-	if hasProcess := in.Type == types.Process && !r.IsJob() || r.IsImageServer(); !hasProcess {
+	if hasProcess := in.Type == types.Process && !r.IsJob() || r.IsImageServer(); !hasProcess || m.runsOnlyItsCommand() {
 		return nil
 	}
 	switch p, err := c.findProcess(ctx, m.Member, in); {
