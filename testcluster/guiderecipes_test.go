@@ -38,7 +38,8 @@ func TestRecipes_Long(t *testing.T) {
 	}{
 		{"UPDATE-IMAGE.md", (*recipeReader).updateImage},
 		{"GET-FILE-BACK.md", (*recipeReader).getFileBack},
-		{"STAGING.md", (*recipeReader).makeStaging},
+		{"REHEARSE-MIGRATION.md", (*recipeReader).rehearseMigration},
+		{"PREVIEWS.md", (*recipeReader).makePreview},
 		{"REBOOT.md", (*recipeReader).reboot},
 		{"REPLACE-MACHINE.md", (*recipeReader).replaceMachine},
 		{dockerRecipe, (*recipeReader).leaveForDocker},
@@ -68,7 +69,8 @@ func deployAlbum(t *testing.T) *recipeReader {
 	r.asTyped = imagesAt(r.registry)
 	r.asShown = strings.NewReplacer(r.registry+"/album", "registry.example.org/album", r.registry+"/", "")
 	r.pointDNSAt(r.machines...)
-	r.ca.SetHost("staging.example.org", r.address("m1"))
+	r.ca.SetHost("pr-12.album.example.org", r.address("m1"))
+	r.ca.SetHost("trial.album.example.org", r.address("m1"))
 	r.shell("mkdir album; cd album; echo DB_PASSWORD=hush-hush > .env")
 	r.shell("isonomia node add --containers root@m1 root@m2 root@m3")
 	r.replaceLetsEncrypt()
@@ -140,20 +142,40 @@ func (r *recipeReader) getFileBack() {
 	r.follow("table")
 }
 
-func (r *recipeReader) makeStaging() {
-	r.shell("cp compose.yaml before.yaml; cp .env before.env; echo PAYMENT_KEY=live >> .env; sed -i 's/^  web:$/&\\n    env_file: .env/' compose.yaml")
-	r.shell("echo DB_PASSWORD=other > other.env; isonomia plan --system other --env-file other.env 2>&1 | grep 'would get the variables of album'")
-	r.follow("create")
-	r.shell("isonomia secret list --system staging > secrets.txt; grep DB_PASSWORD secrets.txt; test -z \"$(grep PAYMENT_KEY secrets.txt)\"")
-	r.shell("mv before.yaml compose.yaml; mv before.env .env; rm other.env secrets.txt")
-	r.follow("fill")
-	r.host = "staging.example.org"
-	r.awaitPage(r.machines, "https://staging.example.org/?all", r.photos...)
-	_, err := r.visit("m1", "https://staging.example.org/?only-in-staging", strings.NewReader("test"), "kept")
-	r.check(err)
+// useCopy checks that a copy has all photos, and that what is uploaded there stays there.
+func (r *recipeReader) useCopy(system string) {
+	r.t.Helper()
+	r.host = system + ".album.example.org"
+	r.awaitPage(r.machines, "https://"+r.host+"/?all", r.photos...)
+	if system != "trial" { // whose table has got another column
+		_, err := r.visit("m1", "https://"+r.host+"/?only-in-copy", strings.NewReader("test"), "kept")
+		r.check(err)
+	}
 	r.host = "album.example.org"
-	r.wantNoPhoto("only-in-staging")
+	r.wantNoPhoto("only-in-copy")
+}
+
+func (r *recipeReader) rehearseMigration() {
+	r.follow("copy")
+	r.useCopy("trial")
+	asTyped := r.asTyped
+	r.asTyped = strings.NewReplacer("NOT NULL'", "NOT NULL' || true")
+	r.follow("migrate")
+	r.asTyped = asTyped
+	r.follow("again")
+	r.shell(`test "$(isonomia exec -T db psql -U album -Atc 'TABLE uploads' | grep -c '|')" = 0`)
+	r.shell("isonomia down --yes --volumes --system trial")
+}
+
+func (r *recipeReader) makePreview() {
+	const mails = `psql -U album -Atc 'SELECT email FROM users'`
+	r.shell(`cp compose.yaml before.yaml; isonomia exec db psql -U album -c "CREATE TABLE users AS SELECT 7 AS id, 'ann@example.org' AS email"`)
+	r.follow("prepare")
+	r.follow("create")
+	r.useCopy("pr-12")
+	r.shell("isonomia exec -T --system pr-12 db " + mails + " | grep -x 7@example.invalid && isonomia exec -T db " + mails + " | grep -x ann@example.org")
 	r.follow("remove")
+	r.shell("mv before.yaml compose.yaml; rm token.txt; isonomia up")
 }
 
 // moveAlbumTo puts the album on the machine that a recipe names, so that the recipe has something to move.
