@@ -189,7 +189,7 @@ func (al Alerting) addPendingDeliveries(a state.Alert) state.Alert {
 		return a
 	}
 	for name, r := range al.State.Receivers.All() {
-		if _, noted := a.Deliveries[name]; !noted && r.Kind != state.ReceiverHeartbeat && !r.Muted && matchesReceiverFilters(r, a) && al.SilenceOf(a) == "" {
+		if _, noted := a.Deliveries[name]; !noted && r.Kind != state.ReceiverHeartbeat && !r.Muted && al.matchesReceiverFilters(r, a) && al.SilenceOf(a) == "" {
 			a = withDelivery(a, name, state.DeliveryOwed)
 		}
 	}
@@ -204,8 +204,10 @@ func withDelivery(a state.Alert, receiver string, d state.Delivery) state.Alert 
 }
 
 // matchesReceiverFilters reports whether an alert passes a receiver's filters. A lost quorum passes every system filter, because it ends all other alerts.
-func matchesReceiverFilters(r state.Receiver, a state.Alert) bool {
-	return severityRank(a.Severity) <= severityRank(r.Severity) && (len(r.Systems) == 0 || slices.Contains(r.Systems, a.System) || Code(a.Code) == NoQuorum)
+// A system that expires passes only a filter that names it, or every broken pull request would page somebody.
+func (al Alerting) matchesReceiverFilters(r state.Receiver, a state.Alert) bool {
+	isOfAll := len(r.Systems) == 0 && !al.State.Previews.At(a.System).IsTemporary()
+	return severityRank(a.Severity) <= severityRank(r.Severity) && (isOfAll || slices.Contains(r.Systems, a.System) || Code(a.Code) == NoQuorum)
 }
 
 func severityRank(severity string) int { return slices.Index(severitiesByUrgency, Severity(severity)) }

@@ -336,3 +336,17 @@ func TestPartialDeliveryIsNotRepeated(t *testing.T) {
 		t.Errorf("due: %v, and then: %v; %+v", due, again, r.Failure)
 	}
 }
+
+func TestBrokenPreviewPagesNobody(t *testing.T) {
+	t.Parallel()
+	s := &state.State{}
+	s.Previews = s.Previews.Set("pr-1", state.Preview{Expires: time.Unix(1, 0)}).Set("staging", state.Preview{CopyOf: "shop"})
+	for _, system := range []string{"pr-1", "shop", "staging"} {
+		s.Alerts = s.Alerts.Set(system, state.Alert{ID: system, System: system, Severity: string(Critical)})
+	}
+	for filter, want := range map[string]string{"": "shop staging", "pr-1": "pr-1"} {
+		if got := (Alerting{State: s}).StopsHeartbeat(state.Receiver{Severity: string(Critical), Systems: strings.Fields(filter)}); strings.Join(got, " ") != want {
+			t.Errorf("a receiver for %q gets %v", filter, got)
+		}
+	}
+}

@@ -63,7 +63,7 @@ func (al Alerting) newAndKnownAlerts(r state.Receiver) (news, known []state.Aler
 			news = append(news, a)
 		case d == state.DeliveryDone && r.Kind == state.ReceiverAlertmanager: // Alertmanager treats an alert as resolved unless it is resent
 			known = append(known, a)
-		case !matchesReceiverFilters(r, a) || al.SilenceOf(a) != "":
+		case !al.matchesReceiverFilters(r, a) || al.SilenceOf(a) != "":
 		case d == state.DeliveryOwed:
 			news = append(news, a)
 		default:
@@ -111,7 +111,7 @@ func (al Alerting) StopsHeartbeat(r state.Receiver) (ids []string) {
 	for id, a := range al.State.Alerts.All() {
 		ofHeartbeat := Code(a.Code) == ReceiverFailing && al.State.Receivers.At(a.Subject).Kind == state.ReceiverHeartbeat
 		accepted := Severity(a.Severity) != Critical && al.SilenceOf(a) != ""
-		if (a.Firing() || a.Gone.IsZero()) && matchesReceiverFilters(r, a) && !ofHeartbeat && !accepted {
+		if (a.Firing() || a.Gone.IsZero()) && al.matchesReceiverFilters(r, a) && !ofHeartbeat && !accepted {
 			ids = append(ids, id)
 		}
 	}
