@@ -211,7 +211,8 @@ func (c *httpsCluster) deployer() {
 	_, err = ci.Deploy(ctx, api.DeployRequest{PlanRequest: req, Proposal: "of-ci", Base: plan.Base, Digest: plan.Digest, By: "another"})
 	c.must(err)
 	contains(c.T, c.want(http.StatusOK, way, "GET /v1/history?system=shop&consistent=1"), `"by":"token:ci"`)
-	c.want(http.StatusForbidden, way, "POST /v1/gc {}")
+	c.want(http.StatusForbidden, way, "POST /v1/check {}")
+	contains(c.T, c.want(http.StatusOK, way, `POST /v1/gc {"packages": true}`), `"packages":[]`) // those belong to all systems
 
 	output, session := io.Pipe()
 	go func() {
