@@ -121,7 +121,6 @@ func renderDataWithoutBackup(s api.Status, width int) (text string) {
 	return text
 }
 
-// renderDeployed returns a line that says where the running model came from; "" if that is unknown.
 func renderPreview(p *api.Preview, now time.Time) (text string) {
 	if p != nil && p.CopyOf != "" {
 		text = "A copy of " + oneLine(p.CopyOf) + ".\n"
@@ -132,6 +131,7 @@ func renderPreview(p *api.Preview, now time.Time) (text string) {
 	return text
 }
 
+// renderDeployed returns a line that says where the running model came from; "" if that is unknown.
 func renderDeployed(s api.Status, now time.Time, width int) string {
 	d := s.Deployed
 	if d == nil || len(s.Instances) == 0 {

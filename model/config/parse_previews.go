@@ -13,9 +13,6 @@ func (p *parser) readPreviewSettings(d *serviceDecl, c content) {
 	if a := c.has("anonymise"); a != nil {
 		d.Anonymise = p.readCommand(a, `["bin/anonymise"]`)
 	}
-	a := c.has("in_previews")
-	text, ok := p.read.stringOf(a, string(LeftEmpty))
-	if d.InPreviews = InPreviews(text); ok && d.InPreviews != LeftEmpty && d.InPreviews != CopiedUnchanged {
-		p.rep.fail(a.expr.Range(), `Write in_previews = "empty", or in_previews = "unchanged".`, "in_previews cannot be %q", text)
-	}
+	known := []string{string(LeftEmpty), string(CopiedUnchanged)}
+	d.InPreviews = InPreviews(p.read.oneOf(c.has("in_previews"), known, "", "in_previews cannot be %q"))
 }

@@ -60,7 +60,7 @@ type Plan struct {
 
 // Stores returns the instances that hold the data of a system.
 func Stores(s *state.State, system string) []state.Instance {
-	return slices.DeleteFunc(query.StoresOf(s, system, ""), func(r state.Instance) bool { return r.IsMirror() })
+	return query.StoresOf(s, system, "")
 }
 
 // queueImages are message brokers beside Redis. A copy that got their data would carry out production's tasks once more.

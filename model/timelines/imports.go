@@ -57,10 +57,8 @@ func HasData(s *state.State, system, name string) bool {
 	if standing, isVolume := VolumeStandings(s, system)[name]; isVolume {
 		return standing.HasData()
 	}
-	for key := range s.Custody.Prefix(system + "/" + name + "/") {
-		if _, service, _ := state.SplitCustodyKey(key); service == name {
-			return true
-		}
+	for range s.Custody.Refs(system + "/" + name + "/") {
+		return true
 	}
 	_, isDeployed := query.WantedInstance(s, system, name)
 	return isDeployed

@@ -154,17 +154,16 @@ func (f *fill) runDatabasesOfCopy(ctx context.Context, w verify.Workbench, metho
 		o.Timeout += time.Duration(f.snapshots[part.Holder.Service].Size>>20) * time.Second
 		holder, _ := f.holderOf(part)
 		server, _ := f.databaseOf(part)
+		var earlier []string
 		for _, r := range append(f.volumesOf(server), server) {
 			m, err := add(r)
 			if err != nil {
 				return err
 			}
 			if r.Service == server.Service {
-				for _, volume := range f.volumesOf(server) {
-					m.After = append(m.After, volume.Service)
-				}
-				m.Database = drill.DatabaseStep{Step: step, Engine: part.Database.Engine, Name: part.Name}
+				m.After, m.Database = append(m.After, earlier...), drill.DatabaseStep{Step: step, Engine: part.Database.Engine, Name: part.Name}
 			}
+			earlier = append(earlier, r.Service)
 			if r.Service == holder.Service && step == drill.Loading {
 				m.Yields = part.Name
 			}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -118,14 +117,19 @@ func drillResult(last api.DrillEvent) access.Result {
 }
 
 func fillResult(last api.FillEvent) access.Result {
-	return buildResult(api.BuildEvent{Error: last.Error, Output: strings.Join(slices.Collect(maps.Values(last.Imports)), "")})
+	return streamResult(last.Error, len(last.Imports) > 0)
 }
 
 func buildResult(last api.BuildEvent) access.Result {
+	return streamResult(last.Error, last.Output != "")
+}
+
+// streamResult judges the last line of a stream, which has neither an error nor a result if the stream was cut off.
+func streamResult(failure *api.Error, hasResult bool) access.Result {
 	switch {
-	case last.Error != nil:
-		return failedWith(last.Error)
-	case last.Output == "":
+	case failure != nil:
+		return failedWith(failure)
+	case !hasResult:
 		return access.Result{}
 	}
 	return doneUnless()

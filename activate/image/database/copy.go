@@ -30,7 +30,7 @@ func (x Exchange) path(name string) string { return filepath.Join(string(x), nam
 
 // copier is an engine whose contents can be copied as a dump.
 type copier interface {
-	// logIn returns the arguments and variables with which the engine's programs reach all data.
+	// logInToCopy returns the arguments and variables with which the engine's programs reach all data.
 	logInToCopy(context.Context, Session) (Command, error)
 	listDatabases(context.Context, Session, Command) ([]string, error)
 	// mainDatabase returns the database that the image's variables name, or "".

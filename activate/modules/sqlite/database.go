@@ -38,7 +38,7 @@ type database struct {
 // open opens the database at path, as mode says: ro, rwc (it is made if absent), rw. It refuses anything but a regular
 // file: users of the directory could have put a link there.
 func open(ctx context.Context, path, mode string) (*database, error) {
-	for _, beside := range []string{"", "-journal", "-wal", "-shm"} {
+	for _, beside := range append([]string{""}, companionSuffixes...) {
 		fi, err := os.Lstat(path + beside)
 		if err == nil && !fi.Mode().IsRegular() {
 			err = errors.New("not a regular file")

@@ -16,9 +16,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// fileHeader begins every database that is not encrypted.
-const fileHeader = "SQLite format 3\x00"
-
 // companionSuffixes name the files beside a database that have earlier or later versions of its pages.
 var companionSuffixes = []string{"-journal", "-wal", "-shm"}
 
@@ -47,8 +44,8 @@ func isDatabaseFile(root *os.Root, name string) bool {
 		return false
 	}
 	defer func() { _ = f.Close() }()
-	head, _ := io.ReadAll(io.LimitReader(f, int64(len(fileHeader))))
-	return bytes.Equal(head, []byte(fileHeader))
+	head, _ := io.ReadAll(io.LimitReader(f, int64(len(sqliteFileMagic))))
+	return bytes.Equal(head, []byte(sqliteFileMagic))
 }
 
 // rewrite lets an unprivileged process work on a copy, because the files of a container may have any owner and any content.

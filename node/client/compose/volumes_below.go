@@ -68,11 +68,12 @@ func (t *translator) hostPathOf(m mount) string {
 // findVolumesBelow decides which host paths are volumes, and stores them in t.below.
 func (t *translator) findVolumesBelow() {
 	dirs := t.readVolumesBelow()
+	converted := slices.Concat(dirs, t.project.copy.hostPaths())
 	var mounted, others []string
 	for _, s := range t.services {
 		for _, m := range t.mountsOf(s) {
 			switch source := t.hostPathOf(m); {
-			case source == "" || !rights.IsWithin(source, slices.Concat(dirs, t.project.copy.hostPaths())...):
+			case source == "" || !rights.IsWithin(source, converted...):
 			case rights.IsDataPath(source):
 				mounted = append(mounted, source)
 			default:
