@@ -222,7 +222,7 @@ func (op *operation) begin() error {
 func (op *operation) change(ctx context.Context) *client.Change {
 	ch := cmp.Or(op.prepared, &client.Change{Request: op.req})
 	ch.Why, ch.Replace, ch.ProposalTimeout, ch.WaitTimeout = op.why, op.replace, op.timeout, op.timeout
-	ch.DeleteState, ch.DeleteOnly = op.deleteState, op.deletedServices()
+	ch.DeleteState, ch.DeleteOnly, ch.KeepsSystem = op.deleteState, op.deletedServices(), op.keepsSystem()
 	if op.readAgain != nil {
 		ch.Merge = func(context.Context) error {
 			err := op.readAgain()

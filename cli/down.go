@@ -240,6 +240,8 @@ func (op *operation) deletedServices() []string {
 	return op.removal.Delete
 }
 
+func (op *operation) keepsSystem() bool { return op.removal != nil && op.removal.KeepsSystem }
+
 func (op *operation) describeLastSnapshot(ctx context.Context) string {
 	if status, err := op.client.Status(ctx, op.req.System, false); err == nil && status.Preview != nil && !status.Preview.Expires.IsZero() {
 		return "No snapshot is kept, because the system has an expiry."
@@ -249,7 +251,7 @@ func (op *operation) describeLastSnapshot(ctx context.Context) string {
 
 // deleteRetainedData implements "down --volumes" for services that are already undeployed.
 func (op *operation) deleteRetainedData(ctx context.Context) error {
-	req := api.GCRequest{System: op.req.System, Services: op.deletedServices(), Undeployed: true, DryRun: true}
+	req := api.GCRequest{System: op.req.System, Services: op.deletedServices(), Undeployed: true, KeepsSystem: op.keepsSystem(), DryRun: true}
 	gc, err := op.client.GC(ctx, req)
 	if err != nil {
 		return err

@@ -53,6 +53,7 @@ func TestPreviews_Long(t *testing.T) {
 		p.write("compose.yaml", fmt.Sprintf(shopForPreviews, anonymiser))
 		return p.cli(append([]string{"up", "--yes", "-f", p.dir + "/compose.yaml"}, args...)...)
 	}
+	renewingVolumesKeepsExpiry(preview)
 	deployed(t, up(shop, ""))
 	shop.prints("web", `psql -qc "CREATE TABLE users AS SELECT '`+rawMail+`' AS mail"; : > /uploads/photo; echo `+rawMail+` > /uploads/passport`, "")
 	shop.prints("other", "echo "+rawMail+" > /notes/note", "")
@@ -126,4 +127,17 @@ func checkErased(t *testing.T, c *Cluster, system string) error {
 		}
 	}
 	return eachFileOf(c, system, func(path string) error { return fmt.Errorf("%s is left", path) })
+}
+
+// renewingVolumesKeepsExpiry has up -V remove the only container and the only data of a temporary system.
+func renewingVolumesKeepsExpiry(p volumeProject) {
+	p.system = "scratch"
+	p.write("one.yaml", `services: {one: {image: ./psql.tar, command: sleep 1d, stop_signal: SIGKILL, volumes: [/data], healthcheck: {test: "true", interval: 1s}, deploy: {update_config: {monitor: 1ms}}}}`)
+	deployed(p.T, p.cli("up", "--yes", "-f", p.dir+"/one.yaml", "--ttl", "1h"))
+	p.prints("one", ": > /data/old", "")
+	deployed(p.T, p.cli("up", "--yes", "-f", p.dir+"/one.yaml", "-V"))
+	p.prints("one", "ls /data", "")
+	if status, err := p.node.API().Status(p.Context(), p.system, false); err != nil || status.Preview == nil || status.Preview.Expires.IsZero() {
+		p.Fatalf("the system has lost its expiry: %+v, %v", status.Preview, err)
+	}
 }

@@ -17,6 +17,8 @@ type GCRequest struct {
 	DryRun     bool `json:"dry_run,omitempty"`    // only say what would go
 	Undeployed bool `json:"undeployed,omitempty"` // Services were just undeployed: their data ends even if its node is down, and that nothing is left of one is no error
 	Packages   bool `json:"packages,omitempty"`   // also delete unused packages and build outputs, of all systems
+	// KeepsSystem spares the secrets and the expiry of a temporary system whose last service and data are removed.
+	KeepsSystem bool `json:"keeps_system,omitempty"`
 	// Planned is the answer to a dry run. If it is set, no data go that it does not name.
 	Planned *GC `json:"planned,omitempty"`
 }

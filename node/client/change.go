@@ -40,6 +40,8 @@ type Change struct {
 	DeleteState bool
 	// DeleteOnly limits DeleteState to these services, which may include some that were undeployed earlier.
 	DeleteOnly []string
+	// KeepsSystem is passed on to the api.GCRequest that deletes the data.
+	KeepsSystem bool
 	// Review, if set, is called with a plan before Approve and before DeployOptions.Confirm is asked about it. It returns an error to reject the plan.
 	Review func(api.Plan) error
 	// Approve, if set, is called with each non-empty plan, and returns an error to reject it. Only an approved plan is applied. It may set Replace.
@@ -203,7 +205,7 @@ func (c *Client) prepareDataDeletion(ctx context.Context, ch *Change, d *Deploym
 	if d.Kind != api.KindUndeploy {
 		return &api.Error{Code: api.CodeUsage, Message: "only an undeploy can delete data, not a " + d.Kind}
 	}
-	d.gcRequest = api.GCRequest{System: cmp.Or(ch.Request.System, api.DefaultSystem), Services: ch.Request.Services, Undeployed: true}
+	d.gcRequest = api.GCRequest{System: cmp.Or(ch.Request.System, api.DefaultSystem), Services: ch.Request.Services, Undeployed: true, KeepsSystem: ch.KeepsSystem}
 	if len(ch.DeleteOnly) > 0 {
 		d.gcRequest.Services = ch.DeleteOnly
 	}

@@ -114,7 +114,7 @@ func (n *Server) collectGarbage(ctx context.Context, req api.GCRequest) (api.GC,
 	for i := range done.States {
 		done.States[i].Erased = done.States[i].Erased || n.cluster.State().Previews.At(system).IsTemporary()
 	}
-	if err != nil || !req.Undeployed || req.DryRun || access.Node(ctx) != "" {
+	if err != nil || !req.Undeployed || req.KeepsSystem || req.DryRun || access.Node(ctx) != "" {
 		return done, err
 	}
 	if s, err := n.cluster.Read(ctx); err == nil && s.Previews.At(system).IsTemporary() && !s.HasServicesOrData(system) {

@@ -42,6 +42,8 @@ type Removal struct {
 	Orphans, Disabled []string
 	// Kept has the volumes that stay in spite of Down.Volumes, each with the reason.
 	Kept map[string]KeptBecause
+	// KeepsSystem is set for rm and up --renew-anon-volumes, which must not end a temporary system even if they remove its last container.
+	KeepsSystem bool
 }
 
 // KeptBecause is the reason why down --volumes keeps the data of a volume.
@@ -71,7 +73,7 @@ func (d Down) Plan(ctx context.Context) (Removal, error) {
 		d.Files = nil
 	}
 	r := &remover{Down: d, labels: d.History[0].Labels, known: map[string]*config.Service{}, stored: map[*Deployed]*Project{}}
-	r.Kept = map[string]KeptBecause{}
+	r.Kept, r.KeepsSystem = map[string]KeptBecause{}, d.OnlyAnonymous
 	if err := r.readHistory(); err != nil {
 		return Removal{}, err
 	}
