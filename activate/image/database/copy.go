@@ -20,10 +20,12 @@ type Exchange string
 
 // The files of an Exchange. The dump of each database has the database's position in namesFile as its name.
 const (
-	namesFile  = "databases"
-	rolesFile  = "roles"
-	loginsFile = "logins"
-	mainFile   = "main"
+	namesFile    = "databases"
+	rolesFile    = "roles"
+	loginsFile   = "logins"
+	mainFile     = "main"
+	settingsFile = "settings"
+	schemaFile   = "schema"
 )
 
 func (x Exchange) path(name string) string { return filepath.Join(string(x), name) }

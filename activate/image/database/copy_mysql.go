@@ -46,18 +46,42 @@ SELECT CONCAT('GRANT ', what, ' TO ', grantee, IF(is_grantable = 'YES', ' WITH G
   UNION SELECT grantee, is_grantable, CONCAT(privilege_type, ' (~', column_name, '~) ON ~', table_schema, '~.~', table_name, '~') FROM information_schema.column_privileges
 ) AS privileges`
 
-func (mySQL) dump(ctx context.Context, s Session, login Command, databases []string, to Exchange) error {
+// widenFloatsSQL prints the statements that turn FLOAT columns into DOUBLE, since the server prints a FLOAT with only six digits. A copy keeps no history
+// of a system-versioned table, so that may be altered too.
+const widenFloatsSQL = `SELECT CONCAT('/*M! SET system_versioning_alter_history = KEEP */; ALTER TABLE ~', REPLACE(table_schema, '~', '~~'), '~.~', REPLACE(table_name, '~', '~~'), '~ ',
+  GROUP_CONCAT('MODIFY ~', REPLACE(column_name, '~', '~~'), '~ DOUBLE'), ';') FROM information_schema.columns
+WHERE data_type = 'float' AND numeric_scale IS NULL AND extra NOT REGEXP '(VIRTUAL|STORED) GENERATED' AND (table_schema, table_name) IN (
+  SELECT table_schema, table_name FROM information_schema.tables WHERE engine IN ('InnoDB', 'MyISAM', 'Aria', 'ROCKSDB') AND table_schema NOT IN ('mysql', 'sys'))
+GROUP BY table_schema, table_name`
+
+func withBackticks(sql string) string { return strings.ReplaceAll(sql, "~", "`") }
+
+// dump writes the definitions before it changes any, and then the rows, each table's followed by its triggers.
+func (m mySQL) dump(ctx context.Context, s Session, login Command, databases []string, to Exchange) error {
 	if len(databases) == 0 {
 		return nil
 	}
-	describe := login.withArgs("--raw", "--execute="+strings.ReplaceAll(describeAccountsSQL, "~", "`"))
-	if err := s.runInto(ctx, to.path(rolesFile), describe, "mariadb", "mysql"); err != nil {
+	if err := s.runInto(ctx, to.path(rolesFile), login.withArgs("--raw", "--execute="+withBackticks(describeAccountsSQL)), "mariadb", "mysql"); err != nil {
 		return err
 	}
-	login.Argv = slices.DeleteFunc(slices.Clone(login.Argv), func(arg string) bool { return arg == "--batch" || arg == "--skip-column-names" })
-	// Only MySQL's program knows the option about GTIDs, and "loose" makes MariaDB's ignore it.
-	c := login.withArgs("--loose-set-gtid-purged=OFF", "--single-transaction", "--no-tablespaces", "--routines", "--events", "--hex-blob", "--add-drop-database", "--databases", "--")
-	return s.runInto(ctx, dumpFile(to, 0), c.withArgs(databases...), "mariadb-dump", "mysqldump")
+	dumpInto := func(file string, options ...string) error {
+		c := login
+		c.Argv = slices.DeleteFunc(slices.Clone(c.Argv), func(arg string) bool { return arg == "--batch" || arg == "--skip-column-names" })
+		// Only MySQL's program knows the option about GTIDs, and "loose" makes MariaDB's ignore it.
+		c = c.withArgs(options...).withArgs("--loose-set-gtid-purged=OFF", "--single-transaction", "--no-tablespaces", "--databases", "--")
+		return s.runInto(ctx, file, c.withArgs(databases...), "mariadb-dump", "mysqldump")
+	}
+	if err := dumpInto(to.path(schemaFile), "--no-data", "--skip-triggers", "--routines", "--add-drop-database"); err != nil {
+		return err
+	}
+	widen, err := m.query(ctx, s, login.withArgs("--raw"), "SET @@group_concat_max_len=1048576; "+withBackticks(widenFloatsSQL))
+	if err != nil {
+		return err
+	}
+	if _, err := s.runScript(ctx, "SET sql_mode = '';"+widen.Stdout, login, "mariadb", "mysql"); err != nil { // a strict mode would refuse old rows, such as zero dates
+		return err
+	}
+	return dumpInto(dumpFile(to, 0), "--no-create-db", "--no-create-info", "--complete-insert", "--hex-blob", "--events")
 }
 
 func (m mySQL) load(ctx context.Context, s Session, login Command, databases []string, from Exchange) error {
@@ -73,5 +97,8 @@ func (m mySQL) load(ctx context.Context, s Session, login Command, databases []s
 	giveAccounts := func() { _, _ = s.runScript(ctx, string(accounts), login.withArgs("--force"), "mariadb", "mysql") }
 	giveAccounts()
 	defer giveAccounts()
+	if err := s.runFrom(ctx, from.path(schemaFile), login, "mariadb", "mysql"); err != nil {
+		return err
+	}
 	return s.runFrom(ctx, dumpFile(from, 0), login.withArgs("--max-allowed-packet=1G"), "mariadb", "mysql")
 }
