@@ -143,6 +143,8 @@ type CompareRequest struct {
 	System  string            `json:"system"`
 	Secrets map[string][]byte `json:"secrets,omitempty"` // secret values, by secret name
 	Project *Project          `json:"project,omitempty"`
+	// CredentialsOfCopy has the passwords and keys that a copy of the system is about to get, by secret name.
+	CredentialsOfCopy map[string][]byte `json:"credentials_of_copy,omitempty"`
 }
 
 // Differences is the answer to POST /v1/deploy/compare.
@@ -153,6 +155,8 @@ type Differences struct {
 	Versions map[string]uint64 `json:"versions,omitempty"`
 	// Outdated names those of Secrets whose value in the request is one that a person has replaced.
 	Outdated []string `json:"outdated,omitempty"`
+	// Shared names those of CredentialsOfCopy that have a password or key of the system.
+	Shared []string `json:"shared,omitempty"`
 }
 
 // Compare tells which of a deployment's values differ from the stored ones.

@@ -14,11 +14,15 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/image/listing"
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
+	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
+	"github.com/isonomia-mesh/isonomia/node/client/ignore"
 	"github.com/isonomia-mesh/isonomia/node/client/pack"
 	"github.com/isonomia-mesh/isonomia/node/client/poll"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
@@ -73,7 +77,10 @@ func (p *preparation) sendMounts(ctx context.Context, mounts []*compose.ProjectF
 		if err := p.examineMount(ctx, m, timelines.Standing(has.Standings[m.Service]), given[m.Service] != "" || p.withoutLocalFiles[m.Service]); err != nil {
 			return m.wrapError(err)
 		}
-		all = append(all, m)
+		if all = append(all, m); len(m.Withheld) > 0 && !p.withoutLocalFiles[m.Service] {
+			p.change.Notes = append(p.change.Notes, words.OneLine(fmt.Sprintf("the copy gets %s without what may be values or raw data of its source: %s. To send one of them, write !NAME into %s there",
+				m.Shown, suggest.Listing(state.SortedKeys(m.Withheld)), ignore.File)))
+		}
 	}
 	if err := p.decideOnEdits(all); err != nil {
 		return err

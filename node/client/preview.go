@@ -17,7 +17,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
-	"github.com/isonomia-mesh/isonomia/node/client/compose"
 	"github.com/isonomia-mesh/isonomia/node/client/ignore"
 )
 
@@ -25,21 +24,11 @@ import (
 
 // checkOwnCredentials refuses a copy that has a password or key of its source. For a caller who may not read those, the answer would reveal them.
 func (p *preparation) checkOwnCredentials(ctx context.Context) error {
-	credentials := p.model.Compose.Credentials()
-	differences, err := p.compareWithCluster(ctx, &Change{Request: api.PlanRequest{System: p.source.System}, Secrets: credentials})
-	if err != nil {
+	found, err := p.API.Compare(ctx, api.CompareRequest{System: p.source.System, CredentialsOfCopy: p.model.Compose.Credentials()})
+	if err != nil || len(found.Shared) == 0 {
 		return err
 	}
-	var shared []string
-	for _, name := range state.SortedKeys(credentials) {
-		if !slices.Contains(differences.Secrets, name) {
-			shared = append(shared, compose.DescribeSecret(name))
-		}
-	}
-	if len(shared) == 0 {
-		return nil
-	}
-	return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: the copy would get the value that %s has for %s", p.source.System, strings.Join(shared, ", ")),
+	return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: the copy would get a password or key of %s, in %s", p.source.System, strings.Join(found.Shared, ", ")),
 		Hint: "Give the copy its own values with --env-file, and its own env_file and secrets in an override file."}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/previews"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/change"
@@ -90,13 +91,14 @@ func (n *Server) compareDeployment(ctx context.Context, req api.CompareRequest) 
 			out.Outdated = append(out.Outdated, name)
 		}
 	}
-	if req.Project == nil {
+	if req.Project == nil && len(req.CredentialsOfCopy) == 0 {
 		return out, nil
 	}
-	stored, err := n.cfg.Deployer.Project(ctx, api.ProjectRequest{System: system})
+	stored, err := n.readProject(ctx, api.ProjectRequest{System: system, WithSecrets: len(req.CredentialsOfCopy) > 0})
 	if err != nil && api.CodeOf(err) != api.CodeNotFound {
 		return out, err
 	}
-	out.Project = !change.IsSameProject(stored.Project, req.Project)
+	out.Project = req.Project != nil && !change.IsSameProject(stored.Project, req.Project)
+	out.Shared = previews.SharedCredentials(req.CredentialsOfCopy, stored.Secrets)
 	return out, nil
 }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/isonomia-mesh/isonomia/internal/startup"
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/previews"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -54,8 +54,6 @@ func (c *Copy) pattern(text string) string {
 	}
 	return strings.NewReplacer(pairs...).Replace(text)
 }
-
-func (c *Copy) isAnonymised() bool { return c != nil && c.Source.Anonymised }
 
 // url is like host for the target of a redirect, which is a URL or a host.
 func (c *Copy) url(text string) string {
@@ -156,9 +154,6 @@ func (t *translator) writeAnonymiser(s *service) {
 	t.copyAttributes(s.extension, keyInPreviews)
 }
 
-// credentialPattern matches the names of variables that usually hold a password or a key.
-var credentialPattern = startup.LazyRegexp(`(?i)PASS(WORD|WD|PHRASE)?($|_)|PW$|SECRET|TOKEN|SALT|(^|_)(API)?KEY($|_BASE)`)
-
 // valueOfCopy returns a random value for a password that a copy needs and lacks. It refuses any other variable that only .env has, because the copy
 // would run with an empty value.
 func (p *Project) valueOfCopy(name string, where func() config.Range) (value string, ok bool) {
@@ -168,7 +163,7 @@ func (p *Project) valueOfCopy(name string, where func() config.Range) (value str
 	if _, isNeeded := p.references(name); !isNeeded {
 		return "", false
 	}
-	if credentialPattern().MatchString(name) {
+	if previews.IsCredentialName(name) {
 		return p.ownPassword(name), true
 	}
 	if text, _ := readTextFile(filepath.Join(p.Dir, defaultEnvFile)); !p.fromCluster && lineNumberOfAssignment(text, name) > 0 { // a missing file sets nothing
@@ -190,7 +185,7 @@ func (p *Project) ownPassword(name string) string {
 
 // isOwnPassword reports whether a variable that nothing sets any more may have come from ownPassword, and so keeps its value without a question.
 func (p *Project) isOwnPassword(v LostVariable) bool {
-	return p.copy != nil && v.File == "" && credentialPattern().MatchString(v.Name)
+	return p.copy != nil && v.File == "" && previews.IsCredentialName(v.Name)
 }
 
 // isSourcesEnvFile reports whether a file is the project's .env, which a copy must not read unless the command line names it.
@@ -223,16 +218,14 @@ func (m *Model) KeepsDeployedBlock(service string) bool {
 	return len(m.Selected) > 0 && m.project.deployed.service(service) != nil && !m.project.deployed.Down
 }
 
-// Credentials returns those of the model's secrets that are passwords or keys by their names, or that come from a file.
-func (m *Model) Credentials() map[string]string {
-	all := map[string]string{}
+// Credentials returns those of the model's secrets that are passwords or keys by their names, that have a login, or that come from a file.
+func (m *Model) Credentials() map[string][]byte {
+	all := map[string][]byte{}
 	for pw, name := range m.secretNames {
 		_, isDeclared := m.project.spec.Secrets[pw.name]
-		if value, isUsed := m.Secrets[name]; isUsed && !state.IsSealedText(name) && (isDeclared || credentialPattern().MatchString(pw.name) || loginURLPattern().MatchString(value)) {
-			all[name] = value
+		if value, isUsed := m.Secrets[name]; isUsed && !state.IsSealedText(name) && (isDeclared || previews.IsCredentialName(pw.name) || previews.HasLogin(value)) {
+			all[name] = []byte(value)
 		}
 	}
 	return all
 }
-
-var loginURLPattern = startup.LazyRegexp(`^[\w+]+://[^/]+@`)

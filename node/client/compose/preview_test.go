@@ -1,10 +1,13 @@
 package compose
 
 import (
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -88,4 +91,38 @@ func TestDownDeletesAllDataOfACopy(t *testing.T) {
 			t.Errorf("%s is not among %v: %v", name, r.Delete, err)
 		}
 	}
+}
+
+func TestMountsOfACopyHaveNoValuesOrDataOfItsSource(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	testkit.WriteFiles(t, dir, map[string]string{".gitignore": ".env\n*.sql\ndist\nvendor\n", ".isonomiaignore": "!vendor", ".env": "", "main.py": "", "db/dump.sql": "", "db/README": "",
+		"dist/a.js": "", "vendor/a.php": ""})
+	git := func(args ...string) {
+		testkit.Check(t, exec.CommandContext(t.Context(), "git", append([]string{"-C", dir}, args...)...).Run())
+	}
+	withholds := func(path string, c *Copy, want string) {
+		t.Helper()
+		f := &ProjectFiles{Path: filepath.Join(dir, path), IsFile: path == ".env", projectDir: dir, copy: c}
+		source, err := f.Source()
+		got := slices.DeleteFunc([]string{".env", "a.js", "db/dump.sql", "dist", "main.py", "vendor"}, func(rel string) bool { return source.Skip == nil || !source.Skip(rel, false) })
+		if err != nil {
+			got = []string{"refused"}
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s in %+v: %v, want %q", path, c, got, want)
+		}
+	}
+	raw, anonymised := &Copy{}, &Copy{Source: api.CopySource{Anonymised: true}}
+	withholds(".", anonymised, ".env")
+	git("init", "-q")
+	withholds(".", nil, "")
+	withholds(".env", nil, "")
+	withholds(".", raw, ".env")
+	withholds(".env", raw, "refused")
+	withholds(".", anonymised, ".env db/dump.sql dist")
+	withholds("dist", anonymised, "")
+	git("add", "-f", ".env")
+	withholds(".", raw, "")
+	withholds(".env", anonymised, "")
 }

@@ -3,12 +3,15 @@ package compose
 import (
 	"cmp"
 	"context"
+	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/listing"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/hcltext"
 	"github.com/isonomia-mesh/isonomia/node/client/ignore"
 )
@@ -23,9 +26,11 @@ type ProjectFiles struct {
 	ForUser     bool // as in Data
 	Private     []PrivateCopy
 
+	// Withheld has the paths that the last call of Source has left out because the project is a copy.
+	Withheld map[string]bool
+
 	projectDir string
-	// skipsIgnored leaves out what git ignores, which may be raw data of the source of an anonymised copy.
-	skipsIgnored bool
+	copy       *Copy // nil unless the project is a copy
 }
 
 // PrivateCopy is a deployed container's own copy of a file, which the deployment replaces.
@@ -37,7 +42,7 @@ type PrivateCopy struct {
 
 func (t *translator) listProjectFiles(s *storageService) {
 	t.mounted[s.name] = &ProjectFiles{Service: s.name, Path: s.path, Shown: t.displayPath(s.path), IsVolume: s.isVolume, IsFile: t.isFile(s.path),
-		IsMissing: t.isMissing(s.path), ForUser: s.data.ForUser, Private: s.private, projectDir: t.project.Dir, skipsIgnored: s.isVolume && t.project.copy.isAnonymised()}
+		IsMissing: t.isMissing(s.path), ForUser: s.data.ForUser, Private: s.private, projectDir: t.project.Dir, copy: t.project.copy}
 }
 
 // Mounts returns the mounted files and directories of the services that this deployment takes from the Compose files.
@@ -60,7 +65,10 @@ func (f *ProjectFiles) PackageKey() string {
 
 // Source returns the files without those that are not copied: what the ignore file names, and the repository of the project itself.
 func (f *ProjectFiles) Source() (listing.Source, error) {
-	if f.IsFile {
+	if f.IsFile && f.copy != nil && f.Path == filepath.Join(f.projectDir, defaultEnvFile) && !f.tracksEnvFile() {
+		return listing.Source{}, &api.Error{Code: api.CodeConflict, Message: "it has the values of " + f.copy.Source.System + ", which a copy must not get",
+			Hint: "Mount a file with the copy's own values in its place, in an override file that you give with -f."}
+	} else if f.IsFile {
 		return listing.Source{Path: f.Path}, nil
 	}
 	rules, err := ignore.Load(f.Path)
@@ -68,14 +76,39 @@ func (f *ProjectFiles) Source() (listing.Source, error) {
 	if rel, containsProject := relativeInside(f.Path, f.projectDir); containsProject {
 		repositories = []string{".git", filepath.ToSlash(filepath.Join(rel, ".git"))}
 	}
-	var ignored map[string]bool
-	if f.skipsIgnored {
-		ignored = ignore.Git{Dir: f.Path}.Ignored(context.Background())
-		delete(ignored, ".") // the client has decided about a directory that is ignored as a whole
-	}
+	withheld := f.withheldFromCopy(rules)
+	f.Withheld = withheld
 	return listing.Source{Path: f.Path, Skip: func(rel string, isDir bool) bool {
-		return ignored[rel] || slices.Contains(repositories, rel) || rules.Skips(rel, isDir)
+		return withheld[rel] || slices.Contains(repositories, rel) || rules.Skips(rel, isDir)
 	}}, err
+}
+
+// withheldFromCopy returns the paths in a mounted directory that may have the values or the raw data of a copy's source.
+func (f *ProjectFiles) withheldFromCopy(rules ignore.Rules) map[string]bool {
+	if f.copy == nil {
+		return nil
+	}
+	paths := map[string]bool{}
+	if f.copy.Source.Anonymised {
+		paths = ignore.Git{Dir: f.Path}.Ignored(context.Background())
+	}
+	if paths["."] { // the Compose file names this directory itself, and the client has decided about a writable one
+		clear(paths)
+	}
+	if rel, isMounted := relativeInside(f.Path, filepath.Join(f.projectDir, defaultEnvFile)); isMounted && !f.tracksEnvFile() {
+		paths[rel] = true
+	}
+	maps.DeleteFunc(paths, func(rel string, _ bool) bool {
+		info, err := os.Lstat(filepath.Join(f.Path, rel))
+		return err != nil || rules.ExplicitlyIncludes(rel, info.IsDir()) || rules.Skips(rel, info.IsDir())
+	})
+	return paths
+}
+
+// tracksEnvFile reports whether .env is committed. It then has defaults that the application needs, as in Symfony, and every checkout has it anyway.
+func (f *ProjectFiles) tracksEnvFile() bool {
+	tracked, _ := ignore.Git{Dir: f.projectDir}.Split(context.Background(), defaultEnvFile)
+	return len(tracked) > 0
 }
 
 // Revise restarts the deployment's services that see one of the edited paths in a volume. The caller must send Source again.

@@ -124,8 +124,8 @@ func (rules Rules) Omits(file string) bool {
 	return rules.Skips(file, false)
 }
 
-// explicitlyIncludes reports whether a negated pattern (a line starting with !) includes a file or directory by name.
-func (rules Rules) explicitlyIncludes(rel string, isDir bool) bool {
+// ExplicitlyIncludes reports whether a negated pattern (a line starting with !) includes a file or directory by name.
+func (rules Rules) ExplicitlyIncludes(rel string, isDir bool) bool {
 	r, ok := rules.lastMatchingRule(rel, isDir)
 	return ok && r.keep && path.Base(r.glob) == path.Base(rel)
 }

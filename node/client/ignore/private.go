@@ -53,7 +53,7 @@ func (rules Rules) privateFilesIncluded(files fs.FS, private func(rel string, is
 		case rules.Skips(rel, d.IsDir()):
 		case !private(rel, d.IsDir()):
 			return nil
-		case !rules.explicitlyIncludes(rel, d.IsDir()):
+		case !rules.ExplicitlyIncludes(rel, d.IsDir()):
 			paths = append(paths, rel)
 		}
 		if d.IsDir() {
