@@ -19,7 +19,8 @@ import (
 // shopForPreviews has a place for the anonymiser. The volume notes is one to which that cannot write.
 const shopForPreviews = `x-quick: &quick {healthcheck: {test: "true", interval: 1s}, deploy: {update_config: {monitor: 1ms}}}
 services:
-  db: {<<: *quick, image: ./postgres.tar, environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD: $DB_PASSWORD}, volumes: ["pgdata:/var/lib/postgresql/data"]}
+  db: {<<: *quick, image: ./postgres.tar, environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD: $DB_PASSWORD}, volumes: ["pgdata:/var/lib/postgresql/data"],
+    configs: [{source: init, target: /docker-entrypoint-initdb.d/init.sql}]}
   web:
     <<: *quick
     image: ./psql.tar
@@ -31,12 +32,15 @@ services:
     x-isonomia: {%s}
   other: {<<: *quick, image: ./psql.tar, command: sleep 1d, stop_signal: SIGKILL, volumes: ["notes:/notes"]}
 volumes: {pgdata: , uploads: , notes: }
+configs: {init: {content: "ALTER DATABASE shop SET app.jwt_secret = '$DB_PASSWORD'"}}
 `
 
 const (
 	rawMail         = "ann@real.test"
 	showPreviewData = `psql -Atc 'TABLE users'; ls /uploads`
-	goodAnonymiser  = `anonymise: "psql -c \"UPDATE users SET mail = 'nobody'\"; rm /uploads/passport"`
+	// showSettings prints whether the system's own script has set one setting, and whether two others are as in the source.
+	showSettings   = `psql -Atc "SELECT current_setting('app.jwt_secret') = '$PGPASSWORD', current_setting('app.api_key') = 'live', current_setting('app.token_ttl') = '60'"`
+	goodAnonymiser = `anonymise: "psql -c \"UPDATE users SET mail = 'nobody'\"; rm /uploads/passport"`
 )
 
 func TestPreviews_Long(t *testing.T) {
@@ -56,10 +60,14 @@ func TestPreviews_Long(t *testing.T) {
 	renewingVolumesKeepsExpiry(preview)
 	deployed(t, up(shop, ""))
 	shop.prints("web", `psql -qc "CREATE TABLE users AS SELECT '`+rawMail+`' AS mail"; : > /uploads/photo; echo `+rawMail+` > /uploads/passport`, "")
+	shop.prints("web", `psql -qc "ALTER ROLE shop SET app.api_key = live; ALTER ROLE ALL SET app.token_ttl = 60"; `+showSettings, "t|t|t")
 	shop.prints("other", "echo "+rawMail+" > /notes/note", "")
 
 	says(t, up(preview, goodAnonymiser, "--copy-of", "shop"), ExitFailed, "would get raw data")
+	shop.write("same.env", "DB_PASSWORD=postgres://shop:hush-hush@elsewhere")
+	says(t, up(preview, "", "--copy-of", "shop", "--env-file", shop.dir+"/same.env"), ExitFailed, "a password or key of shop, in DB_PASSWORD")
 	deployed(t, up(preview, "", "--copy-of", "shop", "--ttl", "1h"))
+	preview.prints("web", showSettings, "t|f|t")
 	preview.prints("web", showPreviewData+`; PGPASSWORD=hush-hush psql -l 2>/dev/null || echo refused`, rawMail+" passport photo refused")
 	deployed(t, preview.cli("down", "--volumes", "--yes"))
 	succeeded(t, checkErased(t, c, preview.system))
@@ -89,6 +97,7 @@ func TestPreviews_Long(t *testing.T) {
 	deployed(t, up(shop, goodAnonymiser))
 	deployed(t, asCI(makePreview))
 	preview.prints("web", showPreviewData+`; psql -qc "INSERT INTO users VALUES ('tester')"`, "nobody photo")
+	preview.prints("web", showSettings, "t|f|t")
 	succeeded(t, eachFileOf(c, preview.system, func(path string) error {
 		if content, _ := os.ReadFile(path); bytes.Contains(content, []byte(rawMail)) { // a running server may delete a file
 			return fmt.Errorf("%s has raw data", path)

@@ -3,6 +3,7 @@ package database
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"os"
 	"slices"
 	"strings"
@@ -28,9 +29,25 @@ ALTER SYSTEM RESET wal_init_zero;
 	describeLoginsSQL = `SELECT format('SELECT %L WHERE to_regrole(%L) IS NULL \gexec', format('CREATE ROLE %I', rolname), quote_ident(rolname)) || E'\n' ||
   format('ALTER ROLE %I LOGIN %s PASSWORD %L;', rolname, CASE WHEN rolsuper THEN 'SUPERUSER' END, rolpassword) FROM pg_authid WHERE rolcanlogin;
 `
+	// describeSecretSettingsSQL prints the statements that set the secrets which an application keeps in its own settings, as PostgREST does with
+	// app.jwt_secret. VALUE stands for an expression that gives their values.
+	describeSecretSettingsSQL = `SELECT format('ALTER ROLE %s %s SET %I TO %L;', COALESCE(quote_ident(rolname), 'ALL'), 'IN DATABASE ' || quote_ident(datname), name, VALUE)
+  FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting, split_part(setting, '=', 1) name
+  WHERE name ~* '[.].*(pass(word|wd|phrase)?|pw|secret|token|salt|key)$'`
+	// describeCommonSettingsSQL prints statements with the effect of all ALTER ROLE ALL SET, which pg_dumpall leaves out.
+	describeCommonSettingsSQL = `SELECT format('ALTER ROLE ALL RESET ALL; INSERT INTO pg_db_role_setting VALUES (0, 0, %L);', setconfig) FROM pg_db_role_setting WHERE setdatabase = 0 AND setrole = 0`
 	// forgetPasswordsSQL rewrites the table, whose file would still have the old hashes.
 	forgetPasswordsSQL = "UPDATE pg_authid SET rolpassword = NULL;\nVACUUM FULL pg_authid;\n"
 )
+
+var ownSettingsSQL = strings.Replace(describeSecretSettingsSQL, "VALUE", "substr(setting, length(name) + 2)", 1)
+
+// replaceSecretSettings gives the secret settings random values, and rewrites their table, whose file would still have the old ones.
+func (s Session) replaceSecretSettings(ctx context.Context, login Command) error {
+	sql := strings.Replace(describeSecretSettingsSQL, "VALUE", "'"+rand.Text()+rand.Text()+"'", 1) + " \\gexec\nVACUUM FULL pg_db_role_setting;\n"
+	_, err := s.runScript(ctx, sql, strictPSQL(login, "template1"), "psql")
+	return err
+}
 
 // inDatabase passes the name in a variable, because an argument that has an equals sign would be read as a connection string.
 func inDatabase(login Command, name string) Command {
@@ -40,6 +57,10 @@ func inDatabase(login Command, name string) Command {
 
 func strictPSQL(login Command, database string) Command {
 	return inDatabase(login, database).withArgs("-XAtq", "--set=ON_ERROR_STOP=1")
+}
+
+func (s Session) queryInto(ctx context.Context, file string, login Command, sql string) error {
+	return s.runInto(ctx, file, strictPSQL(login, "template1").withArgs("--command="+sql), "psql")
 }
 
 // configure ignores the errors of its statements, because a replicated server forbids ALTER SYSTEM.
@@ -65,6 +86,9 @@ func (postgreSQL) mainDatabase(ctx context.Context, s Session) string {
 }
 
 func (postgreSQL) dump(ctx context.Context, s Session, login Command, databases []string, to Exchange) error {
+	if err := cmp.Or(s.replaceSecretSettings(ctx, login), s.queryInto(ctx, to.path(settingsFile), login, describeCommonSettingsSQL)); err != nil {
+		return err
+	}
 	if err := s.runInto(ctx, to.path(rolesFile), login.withArgs("--roles-only", "--no-role-passwords", "--database=template1"), "pg_dumpall"); err != nil {
 		return err
 	}
@@ -81,11 +105,13 @@ func (postgreSQL) dump(ctx context.Context, s Session, login Command, databases 
 
 func (postgreSQL) load(ctx context.Context, s Session, login Command, databases []string, from Exchange) error {
 	roles, err := os.ReadFile(from.path(rolesFile))
-	if err != nil {
+	common, commonErr := os.ReadFile(from.path(settingsFile))
+	if err := cmp.Or(err, commonErr); err != nil {
 		return err
 	}
 	own, err := s.runScript(ctx, describeLoginsSQL, strictPSQL(login, "template1"), "psql")
-	if err != nil {
+	settings, settingsErr := s.runScript(ctx, ownSettingsSQL, strictPSQL(login, "template1"), "psql")
+	if err := cmp.Or(err, settingsErr); err != nil {
 		return err
 	}
 	// The errors of roles that exist are ignored. The server's own logins come last, since the source may have weaker roles of their names.
@@ -97,20 +123,17 @@ func (postgreSQL) load(ctx context.Context, s Session, login Command, databases 
 			return err
 		}
 	}
-	return s.configure(ctx, login, safeSQL)
+	return s.configure(ctx, login, string(common)+settings.Stdout+safeSQL)
 }
 
-// SaveLogins writes the logins of a new PostgreSQL server into an Exchange.
+// SaveLogins writes the logins and the secret settings of a new PostgreSQL server into an Exchange.
 func (s Session) SaveLogins(ctx context.Context, to Exchange) error {
 	c, login, err := s.beginCopy(ctx)
 	if err != nil {
 		return err
 	}
-	res, err := s.runScript(ctx, describeLoginsSQL, strictPSQL(login, "template1"), "psql")
-	if err != nil {
-		return err
-	}
-	return cmp.Or(os.WriteFile(to.path(loginsFile), []byte(res.Stdout), 0o600), os.WriteFile(to.path(mainFile), []byte(c.mainDatabase(ctx, s)), 0o600))
+	return cmp.Or(s.queryInto(ctx, to.path(loginsFile), login, describeLoginsSQL), s.queryInto(ctx, to.path(settingsFile), login, ownSettingsSQL),
+		os.WriteFile(to.path(mainFile), []byte(c.mainDatabase(ctx, s)), 0o600))
 }
 
 // ReplaceLogins gives a temporary PostgreSQL server the result of SaveLogins in place of all its passwords, and cuts its ties to other servers.
@@ -120,9 +143,10 @@ func (s Session) ReplaceLogins(ctx context.Context, from Exchange) error {
 		return err
 	}
 	logins, loginsErr := os.ReadFile(from.path(loginsFile))
+	settings, settingsErr := os.ReadFile(from.path(settingsFile))
 	main, mainErr := os.ReadFile(from.path(mainFile))
 	databases, err := c.listDatabases(ctx, s, login)
-	if err := cmp.Or(loginsErr, mainErr, err, checkMainDatabase(string(main), databases)); err != nil {
+	if err := cmp.Or(loginsErr, settingsErr, mainErr, err, checkMainDatabase(string(main), databases)); err != nil {
 		return err
 	}
 	for _, name := range databases {
@@ -130,7 +154,7 @@ func (s Session) ReplaceLogins(ctx context.Context, from Exchange) error {
 			return err
 		}
 	}
-	if err := s.configure(ctx, login, endArchivingSQL); err != nil {
+	if err := cmp.Or(s.replaceSecretSettings(ctx, login), s.configure(ctx, login, endArchivingSQL+string(settings))); err != nil {
 		return err
 	}
 	_, err = s.runScript(ctx, forgetPasswordsSQL+string(logins), strictPSQL(login, "template1"), "psql")
