@@ -57,6 +57,8 @@ var allowances = []allowance{
 	}},
 	{rowRestart, history.isRestartOfServer},
 	{rowOneOffs, history.isUnlistedOneOff},
+	{rowOneOffs, history.isLogOfOneOff},
+	{rowReplicas, history.isVolumeOfNoContainer},
 	{rowPorts, func(h history, d Difference) bool {
 		_, number, _ := strings.Cut(d.Ours, ":")
 		return h.now().Command.is("port") && d.Kind == Printed && d.Docker == "0.0.0.0:"+number
@@ -115,6 +117,26 @@ func (h history) isUnlistedOneOff(d Difference) bool {
 		})
 	}
 	return d.Kind == Listed && isOneOff(d.Service) && d.Ours == ""
+}
+
+// isLogOfOneOff allows the log of a service to have the lines of its detached one-off containers too.
+func (h history) isLogOfOneOff(d Difference) bool {
+	own := slices.DeleteFunc(slices.Collect(strings.Lines(d.Ours)), func(line string) bool { return strings.Contains(line, oneOffSuffix+" starts") })
+	return d.Kind == Printed && h.now().Command.is("logs") && strings.Join(own, "") == d.Docker &&
+		slices.ContainsFunc(h, func(m moment) bool { return m.Command.is("run") && m.Command.has(detach) })
+}
+
+// isVolumeOfNoContainer allows the list of volumes to lack those of a service that was scaled to zero, and has never had a container.
+func (h history) isVolumeOfNoContainer(d Difference) bool {
+	isOfSuchAService := func(volume string) bool {
+		_, name, _ := strings.Cut(strings.TrimSpace(volume), "_")
+		return slices.ContainsFunc(h, func(m moment) bool {
+			service, isZero := strings.CutSuffix(m.Command.Words, "=0")
+			return m.Command.is("scale") && isZero && m.project.has(service, keyVolumes, name+":/files/"+name) &&
+				!slices.ContainsFunc(h, func(m moment) bool { return m.docker[Subject{Kind: Listed, Service: service}] != "" })
+		})
+	}
+	return d.Kind == Printed && h.now().Command.is("volumes") && strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(d.Docker)), isOfSuchAService), "") == d.Ours
 }
 
 // isRestartOfFirstReplica allows the first container to start again when its service gets replicas, or loses them.
