@@ -97,7 +97,7 @@ func TestMountsOfACopyHaveNoValuesOrDataOfItsSource(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	testkit.WriteFiles(t, dir, map[string]string{".gitignore": ".env\n*.sql\ndist\nvendor\n", ".isonomiaignore": "!vendor", ".env": "", "main.py": "", "db/dump.sql": "", "db/README": "",
-		"dist/a.js": "", "vendor/a.php": ""})
+		"dist/a.js": "", "init/all.sql": "", "vendor/a.php": ""})
 	git := func(args ...string) {
 		testkit.Check(t, exec.CommandContext(t.Context(), "git", append([]string{"-C", dir}, args...)...).Run())
 	}
@@ -105,7 +105,7 @@ func TestMountsOfACopyHaveNoValuesOrDataOfItsSource(t *testing.T) {
 		t.Helper()
 		f := &ProjectFiles{Path: filepath.Join(dir, path), IsFile: path == ".env", projectDir: dir, copy: c}
 		source, err := f.Source()
-		got := slices.DeleteFunc([]string{".env", "a.js", "db/dump.sql", "dist", "main.py", "vendor"}, func(rel string) bool { return source.Skip == nil || !source.Skip(rel, false) })
+		got := slices.DeleteFunc([]string{".env", "a.js", "all.sql", "db/dump.sql", "dist", "main.py", "vendor"}, func(rel string) bool { return source.Skip == nil || !source.Skip(rel, false) })
 		if err != nil {
 			got = []string{"refused"}
 		}
@@ -122,6 +122,7 @@ func TestMountsOfACopyHaveNoValuesOrDataOfItsSource(t *testing.T) {
 	withholds(".env", raw, "refused")
 	withholds(".", anonymised, ".env db/dump.sql dist")
 	withholds("dist", anonymised, "")
+	withholds("init", anonymised, "all.sql")
 	git("add", "-f", ".env")
 	withholds(".", raw, "")
 	withholds(".env", anonymised, "")

@@ -65,10 +65,11 @@ func (f *ProjectFiles) PackageKey() string {
 
 // Source returns the files without those that are not copied: what the ignore file names, and the repository of the project itself.
 func (f *ProjectFiles) Source() (listing.Source, error) {
-	if f.IsFile && f.copy != nil && f.Path == filepath.Join(f.projectDir, defaultEnvFile) && !f.tracksEnvFile() {
+	if f.copy != nil && f.IsFile && f.Path == filepath.Join(f.projectDir, defaultEnvFile) && !f.tracksEnvFile() {
 		return listing.Source{}, &api.Error{Code: api.CodeConflict, Message: "it has the values of " + f.copy.Source.System + ", which a copy must not get",
 			Hint: "Mount a file with the copy's own values in its place, in an override file that you give with -f."}
-	} else if f.IsFile {
+	}
+	if f.IsFile {
 		return listing.Source{Path: f.Path}, nil
 	}
 	rules, err := ignore.Load(f.Path)
@@ -91,9 +92,7 @@ func (f *ProjectFiles) withheldFromCopy(rules ignore.Rules) map[string]bool {
 	paths := map[string]bool{}
 	if f.copy.Source.Anonymised {
 		paths = ignore.Git{Dir: f.Path}.Ignored(context.Background())
-	}
-	if paths["."] { // the Compose file names this directory itself, and the client has decided about a writable one
-		clear(paths)
+		delete(paths, ".") // the Compose file names this directory itself, and the client has decided about a writable one
 	}
 	if rel, isMounted := relativeInside(f.Path, filepath.Join(f.projectDir, defaultEnvFile)); isMounted && !f.tracksEnvFile() {
 		paths[rel] = true
