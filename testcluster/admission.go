@@ -16,8 +16,9 @@ import (
 
 // Some test clusters mostly wait, and others compute. So the number that run at once depends on how idle the processors are.
 const (
-	idleSampleTime = 2 * time.Second // how long idle CPU time is measured; about as long as a test cluster takes to form
-	minIdleShare   = 0.2             // the share of idleSampleTime for which the CPUs must be idle before another test starts
+	idleSampleTime    = 2 * time.Second // how long idle CPU time is measured; about as long as a test cluster takes to form
+	minIdleShare      = 0.2             // the share of idleSampleTime for which the CPUs must be idle before another test starts
+	maxRunnablePerCPU = 5
 )
 
 // testStartLimiter lets tests start their first cluster one at a time, when the machine has idle processors.
@@ -71,23 +72,43 @@ func (a *testStartLimiter) removeRunningTest(test string) {
 }
 
 func measureCPUIdleShare() float64 {
-	idleBefore, allBefore := readCPUTicks()
+	before := readCPUUse()
 	time.Sleep(idleSampleTime)
-	idle, all := readCPUTicks()
-	return float64(idle-idleBefore) / float64(max(all-allBefore, 1))
+	return idleShare(before, readCPUUse(), runtime.NumCPU())
 }
 
-// readCPUTicks reads the first line of /proc/stat. Work of low priority counts as idle, and waiting for a disk does not.
-func readCPUTicks() (idle, all int64) {
+// cpuUse is what /proc/stat says at one moment.
+type cpuUse struct {
+	idle, nice, all int64 // ticks since the boot; waiting for a disk is not idle
+	runnable        int   // threads that run, or wait for a processor
+}
+
+// idleShare counts work of low priority as idle, unless many threads wait. A priority holds only within a session or control group, so a linter can
+// keep its share of the processors however many clusters starve.
+func idleShare(before, after cpuUse, processors int) float64 {
+	idle := after.idle - before.idle
+	if max(before.runnable, after.runnable) <= maxRunnablePerCPU*processors {
+		idle += after.nice - before.nice
+	}
+	return float64(idle) / float64(max(after.all-before.all, 1))
+}
+
+func readCPUUse() (use cpuUse) {
 	const niceColumn, idleColumn, lastColumn = 2, 4, 8 // the columns after lastColumn (guest time) are already included in earlier ones
 	text, _ := os.ReadFile("/proc/stat")               // if the file is unreadable, no time counts as idle
 	columns := strings.Fields(string(text))
 	for i := 1; i <= lastColumn && i < len(columns); i++ {
 		ticks, _ := strconv.ParseInt(columns[i], 10, 64)
-		all += ticks
-		if i == niceColumn || i == idleColumn {
-			idle += ticks
+		use.all += ticks
+		switch i {
+		case niceColumn:
+			use.nice = ticks
+		case idleColumn:
+			use.idle = ticks
 		}
 	}
-	return idle, all
+	if i := slices.Index(columns, "procs_running"); i >= 0 {
+		use.runnable, _ = strconv.Atoi(columns[i+1])
+	}
+	return use
 }
