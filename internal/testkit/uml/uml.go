@@ -46,7 +46,7 @@ func (m Machine) Prepare(t testing.TB) []string {
 	return slices.Concat(
 		[]string{"taskset", "--cpu-list", strconv.Itoa(m.chooseCPU(t))}, // pin the guest to one CPU, because each system call switches between two processes, which is slow across CPUs
 		[]string{"unshare", "--mount", "--propagation", "slave", "sh", "-ec", mountMemoryScript, m.Dir + "/memory"},
-		[]string{kernelDir + "/kernel", fmt.Sprintf("mem=%dM", m.Megabytes), "ubd0=" + m.Dir + "/disk", "root=/dev/ubda", "rw", "quiet",
+		[]string{"env", "LD_PRELOAD=" + buildPaddedPtrace(t, m.Dir), kernelDir + "/kernel", fmt.Sprintf("mem=%dM", m.Megabytes), "ubd0=" + m.Dir + "/disk", "root=/dev/ubda", "rw", "quiet",
 			"con=null", "con0=null,fd:1", "systemd.hostname=" + m.Hostname,
 			fmt.Sprintf("vec0:transport=tap,ifname=%s,depth=128,gro=1,mac=%s", m.TAP, m.HardwareAddress)},
 		m.Parameters)
