@@ -29,6 +29,14 @@ service "counter" {
 }
 `
 
+// idleModel creates the system, so that its logs can be followed.
+const idleModel = `
+service "idle" {
+  type = "process"
+  run { command = ["/bin/sleep", "1d"] }
+}
+`
+
 // rsyslogModel has an rsyslog that prints what it receives.
 const rsyslogModel = `
 service "rsyslog" {
@@ -70,7 +78,7 @@ func TestLogsOutlastAnAgentAndAReceiver_Long(t *testing.T) {
 	}
 	deployed(t, setKey("good"))
 	deployed(t, cli(t, writer, "node", "allow", writer.Name, "--allow-upstream", "127.0.0.1:5140"))
-	deployed(t, n.DeployDir(writeModel(t, map[string]string{"s.hcl": syslogCounterModel}, nil)))
+	deployed(t, n.DeployDir(writeModel(t, map[string]string{"s.hcl": idleModel}, nil)))
 
 	var mu sync.Mutex // guards followed and gaps
 	var followed, gaps []string
@@ -79,11 +87,13 @@ func TestLogsOutlastAnAgentAndAReceiver_Long(t *testing.T) {
 	defer follower.Wait()
 	defer stop()
 	follower.Go(func() {
-		for l := range n.API().Logs(following, api.LogQuery{Service: "counter", Tail: -1, Follow: true, Gaps: true}) {
+		for l, err := range n.API().Logs(following, api.LogQuery{Tail: -1, Follow: true, Gaps: true}) {
 			mu.Lock()
-			if l.Gap != "" {
+			if err != nil {
+				gaps = append(gaps, err.Error())
+			} else if l.Gap != "" {
 				gaps = append(gaps, l.Node+" "+l.Gap)
-			} else if l.Stream == "stdout" {
+			} else if l.Service == "counter" && l.Stream == "stdout" {
 				followed = append(followed, l.Text)
 			}
 			mu.Unlock()
@@ -102,6 +112,8 @@ func TestLogsOutlastAnAgentAndAReceiver_Long(t *testing.T) {
 			return countsFromOne(followed, "", least)
 		})
 	}
+	// The follower comes first, because a node that dies while it sends earlier lines ends the stream with an error.
+	deployed(t, n.DeployDir(writeModel(t, map[string]string{"s.hcl": idleModel + syslogCounterModel}, nil)))
 	awaitFollowed(100, "")
 	writer.KillAgent()
 	awaitFollowed(0, "n2 begins")
@@ -109,7 +121,7 @@ func TestLogsOutlastAnAgentAndAReceiver_Long(t *testing.T) {
 	awaitFollowed(100, "n2 begins, n2 ends")
 	c.AwaitMembers(3)
 
-	deployed(t, n.DeployDir(writeModel(t, map[string]string{"s.hcl": syslogCounterModel + rsyslogModel}, nil)))
+	deployed(t, n.DeployDir(writeModel(t, map[string]string{"s.hcl": idleModel + syslogCounterModel + rsyslogModel}, nil)))
 	Await(t, "the lines at rsyslog", smokeTimeout, func() error {
 		var lines []string
 		for l := range n.API().Logs(t.Context(), api.LogQuery{Service: "rsyslog", Tail: -1}) {
