@@ -73,7 +73,7 @@ func TestWhatCannotBeCopiedFails(t *testing.T) {
 			}
 		}
 	}
-	testkit.Check(t, syscall.Mknod(outside+"/whiteout", syscall.S_IFCHR, 0)) // the only device that needs no privilege
+	testkit.MakeDevice(t, outside+"/device")
 	if err := Pack(io.Discard, At(outside), Contents, quiet); !errors.Is(err, errDevice) {
 		t.Errorf("a directory with devices gives %v", err)
 	}

@@ -50,3 +50,15 @@ func runInOwnNamespaces(try func() error) error {
 		return try()
 	})
 }
+
+// MakeDevice creates a character device. Only the number 0 needs no privilege, but the overlay of a container refuses that one.
+func MakeDevice(t testing.TB, path string) {
+	t.Helper()
+	const null = 1<<8 | 3 // the number of /dev/null
+	if unix.Mknod(path, unix.S_IFCHR, 0) == nil {
+		return
+	}
+	if err := unix.Mknod(path, unix.S_IFCHR, null); err != nil {
+		Missing(t, "needs the right to create a device: %v", err)
+	}
+}

@@ -56,8 +56,8 @@ func TestTarUnpacksWhatWasThere(t *testing.T) {
 func TestADeviceIsRefused(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	shell(t, dir, "mknod whiteout c 0 0", nil) // the only device that needs no privilege
-	if _, err := (Source{Path: dir}).Survey(t.Context()); err == nil || !strings.Contains(err.Error(), `"whiteout" is a device`) {
+	testkit.MakeDevice(t, filepath.Join(dir, "disk"))
+	if _, err := (Source{Path: dir}).Survey(t.Context()); err == nil || !strings.Contains(err.Error(), `"disk" is a device`) {
 		t.Errorf("got %v", err)
 	}
 }
