@@ -56,7 +56,7 @@ What to do: undo the change, or have it count only in a State of a higher Versio
   and record a log for the new version with RECORD_LOG=1 go test -run TestRecordedLogs ./raftfsm. Recordings that exist are never made anew.`
 
 // recordedVersions are those that releases have stored, and the newest. An upgrade jumps to the leader's version, so no log has another.
-var recordedVersions = []int{1, 5, 10, 16, 19, 24, state.StateVersion}
+var recordedVersions = []int{1, 5, 10, 16, 19, 24, 25, state.StateVersion}
 
 // TestRecordedLogs replays the log that was recorded for each version of State. RECORD_LOG=1 records one for a version that has none.
 func TestRecordedLogs(t *testing.T) { replayAll(t, 64) }

@@ -14,7 +14,7 @@ func Upgrade(s *state.State, v View, now time.Time) (cmds []state.Command, wake 
 	}
 	upgrade := state.Upgrade{Version: state.StateVersion}
 	for _, n := range s.NodesToUpgrade() {
-		if !s.MayUpgradeWithout(n) {
+		if !s.MayUpgradeWithout(n, upgrade.Version) {
 			return nil, time.Time{}
 		}
 		if left := v.DownAfter(n.ID) - v.Silent[n.ID]; left > 0 {

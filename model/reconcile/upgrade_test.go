@@ -16,13 +16,13 @@ func TestWhomAnUpgradeWaitsFor(t *testing.T) {
 		silent       time.Duration
 		upgrades     bool
 	}{
-		"all are new":                       {1, state.StateVersion, 0, true},
-		"an old one runs":                   {19, 19, 0, false},
-		"an old one is dead":                {19, 19, reconcile.DownAfter, true},
-		"cb9a0d2 runs":                      {24, 24, 0, false},
-		"cb9a0d2 is dead":                   {24, 24, time.Hour, false},
-		"cb9a0d2 is dead, and nothing runs": {19, 24, time.Hour, true},
-		"an old one is dead beside cb9a0d2": {24, 19, time.Hour, true},
+		"all are new":                        {1, state.StateVersion, 0, true},
+		"an old one runs":                    {24, 24, 0, false},
+		"an old one is dead":                 {24, 24, reconcile.DownAfter, true},
+		"fd2b74a5 runs":                      {25, 25, 0, false},
+		"fd2b74a5 is dead":                   {25, 25, time.Hour, false},
+		"fd2b74a5 is dead, and nothing runs": {24, 25, time.Hour, true},
+		"an old one is dead beside fd2b74a5": {25, 24, time.Hour, true},
 	} {
 		c := modeltest.NewClusterOfVersion(t, 3, row.state)
 		c.Must(state.UpdateNode{ID: "id-n1", StateMax: state.StateVersion}, state.UpdateNode{ID: "id-n2", StateMax: state.StateVersion},

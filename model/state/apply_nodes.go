@@ -59,7 +59,7 @@ func (t *tx) upgrade(c Upgrade) Result {
 		return Result{}
 	}
 	for _, n := range t.s.nodesBelow(c.Version) {
-		if !slices.Contains(c.Without, n.ID) || !t.s.MayUpgradeWithout(n) {
+		if !slices.Contains(c.Without, n.ID) || !t.s.MayUpgradeWithout(n, c.Version) {
 			return refuse(ErrGate, "node %s runs an older release", n.Name)
 		}
 	}

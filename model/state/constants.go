@@ -15,8 +15,9 @@ const (
 	thirdRelease   = 10 // a471ed3
 	fourthRelease  = 16 // da9688d
 	fifthRelease   = 19 // 1cc8dc8
-	sixthRelease   = 24 // cb9a0d2, the latest: only its nodes can work beside nodes of this one
-	seventhRelease = 25 // this one
+	sixthRelease   = 24 // cb9a0d2
+	seventhRelease = 25 // fd2b74a5, the latest: only its nodes can work beside nodes of this one
+	eighthRelease  = 26 // this one
 )
 
 // Limits on the size of State. If a table is full, Apply drops its oldest entry or refuses the new one. A node with

@@ -10,7 +10,7 @@ import (
 // commands, because a rollback does not undo them.
 func (s *State) RollbackIntent(system string) uint64 {
 	in, _ := s.Intent(system, s.Systems.At(system).Settled)
-	for in.Switchover || in.ForOneOff || !s.IsUpgraded() && s.isUnmarkedSwitchover(in) {
+	for in.Switchover || in.ForOneOff {
 		in, _ = s.Intent(system, in.Parent)
 	}
 	return s.LastIntentThatRan(system, in.Parent)

@@ -2,11 +2,11 @@ package state
 
 // StateVersion is the newest version of State and of the gates that this binary understands. If the cluster's version
 // is higher, this node stops applying the log: "this node must be upgraded".
-const StateVersion = seventhRelease
+const StateVersion = eighthRelease
 
 // IsOutdated reports whether State is from before the latest release, as after a cold upgrade, or in the first moment of a new cluster.
 // Only Apply knows the rules of such a State, so nothing may be planned or started until the leader has upgraded it.
-func (s *State) IsOutdated() bool { return s.Cluster.ID != "" && s.Version < sixthRelease }
+func (s *State) IsOutdated() bool { return s.Cluster.ID != "" && s.Version < seventhRelease }
 
 // IsUpgraded reports whether State has this binary's version. Until then, members may run the latest release, which cannot read newer commands and fields.
 func (s *State) IsUpgraded() bool { return s.Version >= StateVersion }
@@ -31,4 +31,11 @@ func (s *State) nodesBelow(version int) (nodes []Node) {
 
 // MayUpgradeWithout reports whether the upgrade need not wait for a member that is dead. A member with the latest release keeps its chance to
 // come back, unless the wait would keep all services from running.
-func (s *State) MayUpgradeWithout(n Node) bool { return s.IsOutdated() || n.StateMax < sixthRelease }
+// version is the one to upgrade to: Apply also replays the upgrades of earlier releases.
+func (s *State) MayUpgradeWithout(n Node, version int) bool {
+	previous := seventhRelease
+	if version < eighthRelease {
+		previous = sixthRelease
+	}
+	return s.Cluster.ID != "" && s.Version < previous || n.StateMax < previous
+}

@@ -23,17 +23,18 @@ type Release string
 
 // The releases of Isonomia, each identified by its commit.
 const (
-	First  Release = "1ccab31"
-	Second Release = "85000fe"
-	Third  Release = "a471ed3"
-	Fourth Release = "da9688d"
-	Fifth  Release = "1cc8dc8"
-	Sixth  Release = "cb9a0d2"
-	Latest         = Sixth
+	First   Release = "1ccab31"
+	Second  Release = "85000fe"
+	Third   Release = "a471ed3"
+	Fourth  Release = "da9688d"
+	Fifth   Release = "1cc8dc8"
+	Sixth   Release = "cb9a0d2"
+	Seventh Release = "fd2b74a5"
+	Latest          = Seventh
 )
 
 // All returns the releases, oldest first.
-func All() []Release { return []Release{First, Second, Third, Fourth, Fifth, Sixth} }
+func All() []Release { return []Release{First, Second, Third, Fourth, Fifth, Sixth, Seventh} }
 
 // Selected returns the releases whose live clusters are upgraded. Normally that is only the latest, because recordings stand in for the
 // others. In soak tests, and with ISONOMIA_TEST_RELEASES=all as in make ci-releases, it is all releases.
