@@ -54,9 +54,6 @@ func (s *sim) recordLastingLayer() {
 // recordExits kills a container, which then stops although its dependent runs. The dependent finishes afterwards. A third container gets data without a start.
 func (s *sim) recordExits() {
 	const system = "exits"
-	if !s.state.IsUpgraded() {
-		return
-	}
 	node := s.admit(system)
 	db := state.InstanceSpec{Key: state.InstanceKey(node, "db"), System: system, Service: "db", Node: node}
 	db.Spec.Launch.Image = true

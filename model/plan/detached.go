@@ -38,7 +38,7 @@ func (c *composer) withoutUndeployedDependencies(s *config.Service) *config.Serv
 // mayRunWithout reports whether s only starts after a dependency and connects to it, and so needs neither its files nor its network.
 func (c *composer) mayRunWithout(s *config.Service, name string) bool {
 	on := c.in.Model.Service(name)
-	return c.in.State.IsUpgraded() && s.HasImage() && on != nil && on.Type != types.Volume && networkOwnerOf(s) != name
+	return s.HasImage() && on != nil && on.Type != types.Volume && networkOwnerOf(s) != name
 }
 
 // keyDespiteDependencies returns the key of the deployed container that differs from r only in dependencies that it can gain or lose while it runs, or "".

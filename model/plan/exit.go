@@ -12,9 +12,9 @@ import (
 
 // This file decides when a finished container of a Compose project runs again: only if a person starts it, or deploys a change of it.
 
-// followsDocker reports whether s is a service of a Compose project, in a cluster that records exits and can stop a dependency alone.
+// followsDocker reports whether s is a service of a Compose project.
 func followsDocker(st *state.State, s *config.Service) bool {
-	return s != nil && s.HasImage() && s.Range.Filename == query.ComposeModelFile && st.IsUpgraded()
+	return s != nil && s.HasImage() && s.Range.Filename == query.ComposeModelFile
 }
 
 // StartingOnly is like Halting for a start, but leaves the containers that the services depend on as they are.

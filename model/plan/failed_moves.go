@@ -14,7 +14,7 @@ import (
 
 // FailedArrivals returns the keys of the failed instances that the leader has placed, and that have never run.
 func FailedArrivals(s *state.State, system string) (keys []string) {
-	if sys := s.Systems.At(system); sys.Settled != sys.Intent || !s.IsUpgraded() { // a person's deployment is rolled back instead
+	if sys := s.Systems.At(system); sys.Settled != sys.Intent { // a person's deployment is rolled back instead
 		return nil
 	}
 	for _, r := range s.InstancesIn(system, state.Failed) {

@@ -36,7 +36,7 @@ func (c *composer) chooseWritableLayer(s *config.Service, r *state.InstanceSpec)
 		identity.Spec.Restarted = r.Spec.Restarted
 	}
 	r.Spec.Launch.Container.Layer = instanceID(identity)
-	if len(earlier) > 0 && c.in.State.IsUpgraded() { // a node may not have deleted the layer of an earlier container with this definition yet
+	if len(earlier) > 0 { // a node may not have deleted the layer of an earlier container with this definition yet
 		r.Spec.Launch.Container.Layer += fmt.Sprint(layerGenerationSeparator, c.in.State.Systems.At(r.System).Generation+1)
 	}
 }
@@ -79,7 +79,7 @@ func (c *composer) inheritContainerLayer(s *config.Service, r *state.InstanceSpe
 func (c *composer) isRemoved(old *state.InstanceSpec) bool {
 	s := c.in.State
 	hasItsPlace := func(r state.Instance) bool { return !r.Obsolete && r.Index == old.Index }
-	return !c.in.Adapt && s.IsUpgraded() && !slices.ContainsFunc(s.ServiceInstances(old.System, old.Service), hasItsPlace) && !mayComeBack(s, old.System, old.Service)
+	return !c.in.Adapt && !slices.ContainsFunc(s.ServiceInstances(old.System, old.Service), hasItsPlace) && !mayComeBack(s, old.System, old.Service)
 }
 
 // withRoleOf returns a new instance with those settings of an ended container that come from its role, and not from its definition. A Compose service

@@ -43,14 +43,6 @@ func whyOneOffCannotRun(s *state.State, r state.InstanceSpec) string {
 	return ""
 }
 
-// IsLikeDeployed reports whether a deployed instance has the same image, command, variables and mounts as a one-off container.
-func IsLikeDeployed(s *state.State, r state.InstanceSpec) bool {
-	return slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool {
-		a, b := old.Spec, r.Spec
-		return !old.Obsolete && slices.Equal(a.Packages(), b.Packages()) && slices.Equal(a.Command, b.Command) && maps.Equal(a.Env, b.Env) && a.Launch.Binds == b.Launch.Binds
-	})
-}
-
 // preferLikelyNodes applies Compose.Likely.
 func (c *composer) preferLikelyNodes() {
 	if len(c.in.Likely) == 0 {

@@ -46,7 +46,7 @@ func (c *composer) asBefore(r *state.InstanceSpec) bool {
 func (c *composer) forUpdates(s *config.Service, r *state.InstanceSpec, deps []state.InstanceSpec) {
 	r.DependsOn = namesOf(deps, func(d state.InstanceSpec) string { return dependsOnEntry(s, d) })
 	c.float(s, r)
-	u := state.Update{SharesData: c.in.State.IsUpgraded() && sharesDataInUpdates(s, *r)}
+	u := state.Update{SharesData: sharesDataInUpdates(s, *r)}
 	u.Overlaps = u.SharesData || c.writesOnlyUnchangedMounts(s, *r)
 	u.StopFirst = s.Update.Order == config.StopFirst || s.Update.Order == "" && len(r.Spec.Launch.Writes()) > 0 && !u.Overlaps
 	u.StopFirst = u.StopFirst || r.Spec.Launch.Container.SharesNetwork() || s.Update.Order == "" && usesExclusiveDevice(r.Spec)

@@ -35,7 +35,7 @@ func StaysDown(r state.InstanceSpec, p Process) bool {
 // RecordsExit reports whether State is told how an instance's program has ended.
 func RecordsExit(s *state.State, r state.InstanceSpec) bool {
 	in := s.Intents.Ref(state.SystemKey(r.System, s.Systems.At(r.System).Intent))
-	return s.IsUpgraded() && r.Spec.Launch.Container.Enabled && in != nil && query.IsComposeProject(in.Source)
+	return r.Spec.Launch.Container.Enabled && in != nil && query.IsComposeProject(in.Source)
 }
 
 // MayFail reports whether a start succeeds even if the program exits with an error. As under Docker, it does for a container that offers nothing which

@@ -64,9 +64,6 @@ func UndeployedInBackup(s *state.State, remote string) []string {
 // AwaitFinalSnapshot returns the undeployed components that need a snapshot before the next backup on a remote. It omits those on a node that is
 // down, which BackupGaps reports.
 func AwaitFinalSnapshot(s *state.State, remote string) []string {
-	if !s.IsUpgraded() { // State could not record that the snapshot is the final one
-		return nil
-	}
 	return slices.DeleteFunc(ownedByNodes(s, remote), func(component string) bool {
 		if !s.IsDataUnused(component) || s.Nodes.At(s.Custody.At(component).Node).Down {
 			return true

@@ -38,11 +38,7 @@ func CutMates(s *state.State, r state.Instance) []state.Instance {
 	if !canBeCut(r) {
 		return nil
 	}
-	mates := slices.DeleteFunc(query.StoresOf(s, r.System, r.Service), func(x state.Instance) bool { return x.Service == r.Service || !canBeCut(x) })
-	if len(mates) >= state.MaxCutStores && !s.IsUpgraded() {
-		return nil
-	}
-	return mates
+	return slices.DeleteFunc(query.StoresOf(s, r.System, r.Service), func(x state.Instance) bool { return x.Service == r.Service || !canBeCut(x) })
 }
 
 // AskedCut returns the snapshot group for a user's snapshot of r and of the services named in with. r comes first. Volumes and databases with copies

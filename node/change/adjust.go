@@ -80,7 +80,7 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 			Hint: "Specify a service that uses the disk. To stop mirroring, remove the mirror setting and deploy again."}
 	}
 	if len(req.Packages) > 0 {
-		if in, err = withEditedMounts(s, in, req); err != nil {
+		if in, err = withEditedMounts(in, req); err != nil {
 			return change{}, err
 		}
 	}
@@ -91,7 +91,7 @@ func planAdjustment(s *state.State, system string, req api.PlanRequest) (change,
 	switch req.Kind {
 	case state.KindRestart:
 		for _, service := range req.Services {
-			startsIt := query.IsComposeProject(in.Source) && s.IsUpgraded() && node == ""
+			startsIt := query.IsComposeProject(in.Source) && node == ""
 			if by := query.StoppedBy(s, system, service); by != "" && !startsIt {
 				return change{}, HaltedError(service, by)
 			}

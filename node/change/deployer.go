@@ -248,7 +248,7 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 	}
 	d := u.draft
 	d.ID, d.By, d.Why, d.At, d.Origin = req.Proposal, req.By, cmp.Or(req.Why, d.Why), at, cmp.Or(d.Origin, req.Origin)
-	if req.StopTimeout != nil && s.IsUpgraded() { // a node of the latest release cannot read the field
+	if req.StopTimeout != nil {
 		d.StopTimeout = max(time.Duration(*req.StopTimeout)*time.Second, time.Millisecond)
 	}
 	if d.Secrets, err = n.Vault.SealAll(s, system, req.By, req.Secrets); err != nil {

@@ -15,12 +15,9 @@ import (
 // rollback can undo the edits.
 
 // withEditedMounts returns the intent with the request's packages, which must all be those of mounted files.
-func withEditedMounts(s *state.State, in state.Intent, req api.PlanRequest) (state.Intent, error) {
+func withEditedMounts(in state.Intent, req api.PlanRequest) (state.Intent, error) {
 	if req.MergedWith != nil && *req.MergedWith != in.Number {
 		return in, outdated(in.System)
-	}
-	if !s.IsUpgraded() {
-		return in, UpgradeUnfinished(s)
 	}
 	isMount := map[string]bool{}
 	for service := range in.Source.Labels {

@@ -77,10 +77,8 @@ func (n *Deployer) tryToBeginOneOff(ctx context.Context, req api.BeginOneOffRequ
 	case why != "":
 		return api.OneOff{}, &api.Error{Code: api.CodeConflict, Where: req.Service, Message: fmt.Sprintf("no command can run in %s: %s", req.Service, why),
 			Hint: "See isonomia status. To deploy the service with its volumes: isonomia up " + req.Service}
-	case !types.Runs(o.Spec.Type), !s.IsUpgraded() && len(req.Secrets) == 0 && plan.IsLikeDeployed(s, o.InstanceSpec):
+	case !types.Runs(o.Spec.Type):
 		return api.OneOff{Node: s.NodeName(o.Node)}, nil
-	case !s.IsUpgraded():
-		return api.OneOff{}, UpgradeUnfinished(s)
 	}
 	if err := checkUseOfForeignResources(ctx, s, &u, authorize); err != nil {
 		return api.OneOff{}, err

@@ -119,10 +119,8 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	if diags.HasErrors() {
 		return change{}, InvalidModel(diags, d.Source)
 	}
-	if s.IsUpgraded() { // a node of the latest release cannot read the field
-		if d.Source.VolumeNames, err = volumeNamesOfDeploy(s, system, model, req); err != nil {
-			return change{}, err
-		}
+	if d.Source.VolumeNames, err = volumeNamesOfDeploy(s, system, model, req); err != nil {
+		return change{}, err
 	}
 	imports, err := timelines.ImportReturns(s, system, model, req.Imports)
 	if err != nil {
@@ -132,7 +130,7 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	compose = compose.WithOptions(plan.DeployOptions{Only: req.Only, StartStopped: req.StartStopped, NoStart: req.NoStart, Recreate: req.Recreate, Restart: req.Restart})
 	d.Scaled, d.Excluded = compose.Scaled, slices.Sorted(slices.Values(compose.Excluded))
 	d.KeepsRunning = req.KeepRunning && query.HasNothingToGoBackTo(s, system)
-	d.AcceptsExits = req.AcceptExits && s.IsUpgraded()
+	d.AcceptsExits = req.AcceptExits
 	if req.OneOff == nil {
 		return planModel(compose, d)
 	}
@@ -144,7 +142,7 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	u, err := planModel(compose, d)
 	retryOnly(s, &u.plan, req.Only) // the service itself may be failing until the command has run
 	u.same = u.sameIfEmpty && u.plan.Empty()
-	u.draft.ForOneOff = s.IsUpgraded() && plan.OnlyAdds(s, u.plan)
+	u.draft.ForOneOff = plan.OnlyAdds(s, u.plan)
 	return u, err
 }
 

@@ -21,9 +21,6 @@ import (
 
 // previewTerms returns the command that gives a system the terms of a request.
 func previewTerms(s *state.State, system string, req api.PlanRequest) (state.SetPreview, error) {
-	if (req.CopyOf != "" || req.TTL != nil) && !s.IsUpgraded() {
-		return state.SetPreview{}, UpgradeUnfinished(s)
-	}
 	if req.CopyOf != "" {
 		if _, err := sourceModel(s, req.CopyOf); err != nil {
 			return state.SetPreview{}, err

@@ -100,7 +100,7 @@ func planSwitchover(s *state.State, system string, req api.PlanRequest) (change,
 		}
 	}
 	c, err := planRestoreOnNamedNode(s, reconcile.RestorePlan{Instance: r, Node: to.ID}, "promote "+r.Service+" on "+to.Name)
-	c.draft.Switchover = s.IsUpgraded() // a node of the previous release cannot read the field
+	c.draft.Switchover = true
 	return c, err
 }
 

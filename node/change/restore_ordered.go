@@ -72,9 +72,8 @@ func planRestoreOnNamedNode(s *state.State, p reconcile.RestorePlan, why string)
 		return change{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s may not run on %s", name, to.Name),
 			Hint: "Check the model's distribution, the services that must be on the same node, and isonomia members."}
 	}
-	restores := p.Source.Generation != 0 && s.IsUpgraded() // a node of the previous release cannot read the field
 	return newChange(s, system, m, diff.Draft{Kind: state.KindDeploy, Source: in.Source, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled,
-		Origin: in.Origin, Why: why, Restores: restores}), checkLoads(s, m.Instances, m.Returns)
+		Origin: in.Origin, Why: why, Restores: p.Source.Generation != 0}), checkLoads(s, m.Instances, m.Returns)
 }
 
 // restoreAsDeployment restores the data of several services in place, as one deployment. The services that use the data stop first, and their clients

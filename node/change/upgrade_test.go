@@ -13,7 +13,7 @@ import (
 )
 
 func TestNewFilesWaitForTheUpgrade(t *testing.T) {
-	c := modeltest.NewClusterOfVersion(t, 3, 24)
+	c := modeltest.NewClusterOfVersion(t, 3, state.StateVersion-1)
 	first, second := modeltest.Service("web", ""), modeltest.Service("web", "instances = 2")
 	c.Run(first)
 	c.Run(second)
@@ -31,7 +31,7 @@ func TestNewFilesWaitForTheUpgrade(t *testing.T) {
 	c.Must(c.Plan(first).Commands(diff.Draft{ID: "up", Kind: state.KindDeploy, Source: stored, At: modeltest.Epoch})...)
 	again := api.PlanRequest{Files: project(first).Files, Language: string(state.LanguageCompose)}
 	if u, err := planChange(c.S, again, nil); err != nil || !reflect.DeepEqual(u.draft.Source.Files, stored.Files) || u.draft.Source.Format != stored.Format {
-		t.Errorf("the same project is stored in a form that cb9a0d2 cannot read: %+v, %v", u.draft.Source, err)
+		t.Errorf("the same project is stored in another form: %+v, %v", u.draft.Source, err)
 	}
 	third := deploy(modeltest.Service("other", ""))
 	if _, err := planChange(c.S, third, nil); !strings.Contains(fmt.Sprint(err), "waits for n1, n3") {

@@ -32,23 +32,11 @@ func (n *Server) checkRightsToSystems(role string, systems, copiesOf []string) e
 			return err
 		}
 	}
-	switch s := n.cluster.State(); {
-	case len(copiesOf) > maxAPITokenSystems, len(copiesOf) > 0 && (role != state.RoleDeployer || len(systems) == 0):
+	if len(copiesOf) > maxAPITokenSystems || len(copiesOf) > 0 && (role != state.RoleDeployer || len(systems) == 0) {
 		return &api.Error{Code: api.CodeUsage, Message: "the right to make anonymised copies is for a deployer who is limited to the systems of those copies",
 			Hint: "Add --role deployer --system 'pr-*'."}
-	case !s.IsUpgraded() && (len(copiesOf) > 0 || hasPattern(systems)):
-		return change.UpgradeUnfinished(s)
 	}
 	return nil
-}
-
-func hasPattern(systems []string) bool {
-	for _, system := range systems {
-		if !state.ValidSystem(system) {
-			return true
-		}
-	}
-	return false
 }
 
 func (n *Server) outlineProject(ctx context.Context, req api.ProjectRequest) (api.DeployedProject, error) {

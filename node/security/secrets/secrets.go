@@ -159,7 +159,7 @@ func (v *Vault) replace(s *state.State, req api.SecretRequest) (cmd state.SetSec
 		return cmd, false, nil
 	}
 	cmd = state.SetSecret{System: req.System, Name: req.Name}
-	if cmd.Version, err = v.seal(s, req, secret.NextNumber()); err == nil && have != nil && s.IsUpgraded() {
+	if cmd.Version, err = v.seal(s, req, secret.NextNumber()); err == nil && have != nil {
 		cmd.Version.Replaced, err = v.keyring().Seal(hashOf(have), replacedPurpose(req.System, req.Name))
 	}
 	return cmd, true, err
