@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config/diagnostic"
 	"github.com/isonomia-mesh/isonomia/model/config/limits"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // Aliases for the types of package diagnostic.
@@ -40,6 +41,8 @@ type Reporter struct {
 	hidden  []string // texts that no message may show
 	budget  *Budget  // see steps
 	guarded bool     // see runAbortable
+
+	language state.SourceLanguage // of the hints
 }
 
 // count returns how many problems were met. It grows with each, whether or not it is listed.
@@ -113,8 +116,8 @@ func (r *Reporter) fail(at hcl.Range, hint, format string, args ...any) {
 }
 
 // inLanguage returns the form of a hint that fits the user's files. The Compose translator itself rewrites NAME = VALUE, so that needs no second form.
-func inLanguage(at hcl.Range, compose, inHCL string) string {
-	return suggest.InLanguage(at.Filename == "compose.hcl", compose, inHCL)
+func (r *Reporter) inLanguage(compose, inHCL string) string {
+	return suggest.InLanguage(r.language == state.LanguageCompose, compose, inHCL)
 }
 
 // within adds a diagnostic if a limit was exceeded. It reports whether too is nil.

@@ -55,7 +55,7 @@ func translateFirstEdition(src state.Source) state.Source {
 		}
 		files[name] = text
 	}
-	return state.Source{Files: files}
+	return state.Source{Files: files, Format: src.Format}
 }
 
 type numberSpan struct{ start, end int }

@@ -81,11 +81,11 @@ type parser struct {
 }
 
 func newParser(src state.Source, known Known) *parser {
-	rep := &Reporter{budget: &Budget{Unlimited: known.Deployed}}
+	rep := &Reporter{budget: &Budget{Unlimited: known.Deployed}, language: LanguageOf(src)}
 	read := &reader{src: src, rep: rep, text: known.Text}
 	return &parser{
 		src: src, known: known, rep: rep, read: read,
-		model:    &Model{IDs: map[string]IDRanges{}, Inventory: map[string]*NodeDecl{}, Distribution: emptyDistribution()},
+		model:    &Model{Language: rep.language, IDs: map[string]IDRanges{}, Inventory: map[string]*NodeDecl{}, Distribution: emptyDistribution()},
 		services: map[string]*serviceDecl{}, nodes: map[string]*NodeDecl{}, once: map[string]hcl.Range{}, templates: templates{read, known.Templates, map[string][]string{}},
 	}
 }

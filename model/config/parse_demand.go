@@ -83,7 +83,7 @@ func (r *reader) scheduled(d *serviceDecl, c content) {
 	case a.name == "overlap", a.name == "time_zone" && d.OnDemand == nil:
 		r.rep.fail(a.nameAt, `Add schedule = "0 3 * * *", or remove this attribute.`, "service %q has the attribute %s, but no schedule", d.Name, a.name)
 	case !types.Runs(d.Type):
-		r.rep.fail(a.nameAt, "Remove this attribute. To schedule snapshots, write "+inLanguage(a.nameAt, "backups: {every: 1h}.", `state { every = "1h" }.`), "a service of type %q has no %s", d.Type, a.name)
+		r.rep.fail(a.nameAt, "Remove this attribute. To schedule snapshots, write "+r.rep.inLanguage("backups: {every: 1h}.", `state { every = "1h" }.`), "a service of type %q has no %s", d.Type, a.name)
 	case d.OnDemand != nil:
 		r.rep.fail(a.nameAt, "Remove on_demand, or move this attribute into it.", "service %q has both the attribute %s and on_demand", d.Name, a.name)
 	case d.All || d.Instances > 1:
@@ -176,7 +176,7 @@ func (p *parser) checkOnDemand(d *serviceDecl) {
 	}
 	if d.OnDemand.Stored {
 		if d.State == nil || !d.State.Managed {
-			p.rep.fail(at, inLanguage(at, "Remove on_idle.", "Add state { managed = true }, or remove on_idle."), "service %q has no managed state of which a snapshot could be made", d.Name)
+			p.rep.fail(at, p.rep.inLanguage("Remove on_idle.", "Add state { managed = true }, or remove on_idle."), "service %q has no managed state of which a snapshot could be made", d.Name)
 			return
 		}
 		d.State.Copies = max(d.State.Copies, 2) // the files are deleted only where another node has them
@@ -189,7 +189,7 @@ func (p *parser) checkOnDemand(d *serviceDecl) {
 		}
 	}
 	if len(d.Ports) == 0 && !p.isDependedOn(d.Name) && d.OnDemand.Schedule == "" && d.OnDemand.Every == 0 {
-		p.rep.fail(at, "Add "+inLanguage(at, "a port under expose", `port "main" {}`)+" or a schedule, or remove on_demand.", "nothing could wake service %q: it has no port and no schedule, and no service depends on it", d.Name)
+		p.rep.fail(at, "Add "+p.rep.inLanguage("a port under expose", `port "main" {}`)+" or a schedule, or remove on_demand.", "nothing could wake service %q: it has no port and no schedule, and no service depends on it", d.Name)
 	}
 }
 

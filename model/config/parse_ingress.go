@@ -151,7 +151,7 @@ func (r *reader) readMaintenancePage(c content) state.Maintenance {
 	case len(m.Page) > maxMaintenancePageBytes:
 		r.rep.fail(a.expr.Range(), "Make the maintenance page smaller, for example by loading its images from another host.", "maintenance_page has more than %d KB", maxMaintenancePageBytes>>10)
 	case strings.HasSuffix(m.Page, ".html") && !strings.ContainsAny(m.Page, " <"):
-		r.rep.fail(a.expr.Range(), inLanguage(a.expr.Range(), "Write the HTML here.", fmt.Sprintf("Write maintenance_page = file(%q).", m.Page)), "maintenance_page must be the HTML of the page itself, not the name of a file")
+		r.rep.fail(a.expr.Range(), r.rep.inLanguage("Write the HTML here.", fmt.Sprintf("Write maintenance_page = file(%q).", m.Page)), "maintenance_page must be the HTML of the page itself, not the name of a file")
 	}
 	return m
 }
@@ -181,7 +181,7 @@ func (r *reader) readIngressTLS(c content) state.IngressTLS {
 		return auto
 	case state.TLSOwn:
 		if c.has("certificate") == nil || c.has("key") == nil {
-			r.rep.fail(given.nameAt, inLanguage(given.nameAt, "Name a secret in each of them.", "Write certificate = secret.NAME and key = secret.NAME."), "to use your own certificate, the ingress needs both certificate and key")
+			r.rep.fail(given.nameAt, r.rep.inLanguage("Name a secret in each of them.", "Write certificate = secret.NAME and key = secret.NAME."), "to use your own certificate, the ingress needs both certificate and key")
 		}
 		return own
 	default:
@@ -235,6 +235,6 @@ func (r *reader) requireSecretReference(what string, value located) string {
 	if found := state.SecretsIn(value.text); len(found) == 1 && state.ValidSecret(found[0]) && value.text == state.SecretPlaceholder(found[0]) {
 		return found[0]
 	}
-	r.rep.fail(value.at, inLanguage(value.at, "Write a mapping of names to passwords.", "Run isonomia secret set NAME, and write secret.NAME here."), "%s must be a secret, because every node can read the model", what)
+	r.rep.fail(value.at, r.rep.inLanguage("Write a mapping of names to passwords.", "Run isonomia secret set NAME, and write secret.NAME here."), "%s must be a secret, because every node can read the model", what)
 	return ""
 }

@@ -77,7 +77,7 @@ func (r *reader) readUpstreamProtocol(c content, out *state.IngressPath) {
 func (r *reader) readUpstreamTLS(c content, outside bool) *state.UpstreamTLS {
 	ca, hasCA := r.stringOf(c.has("upstream_ca"), "-----BEGIN CERTIFICATE-----...")
 	if hasCA && (!strings.Contains(ca, "-----BEGIN CERTIFICATE-----") || strings.Contains(ca, "PRIVATE KEY")) {
-		r.rep.fail(c.has("upstream_ca").nameAt, inLanguage(c.has("upstream_ca").nameAt, "Write the certificates here.", `Write upstream_ca = file("ca.pem").`), "upstream_ca must be certificates in PEM format, without a private key")
+		r.rep.fail(c.has("upstream_ca").nameAt, r.rep.inLanguage("Write the certificates here.", `Write upstream_ca = file("ca.pem").`), "upstream_ca must be certificates in PEM format, without a private key")
 	}
 	name, _ := r.stringOf(c.has("upstream_name"), "nas.example.org")
 	return &state.UpstreamTLS{CA: ca, Name: name, Unverified: !r.boolOf(c.has("upstream_verify"), outside || hasCA)}

@@ -29,6 +29,7 @@ type Model struct {
 	IDs          map[string]IDRanges  // by resource: "ports", "uids"; absent means the defaults
 	Distribution Distribution
 	Edition      Edition
+	Language     state.SourceLanguage
 
 	// Expose is the default of the ports: ExposeCluster, ExposePublic, or "" if the model does not say.
 	Expose string

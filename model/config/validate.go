@@ -185,7 +185,7 @@ func checkState(rep *Reporter, d *serviceDecl) {
 		note = Noted(d.Range, "a service of type %s has managed state by default", d.Type)
 	}
 	rep.add(Diagnostic{Summary: fmt.Sprintf("service %q has managed state and more than one instance", d.Name), Subject: toRange(d.instancesAt),
-		Detail: "Managed state can be on only one node at a time.", Hint: "Write instances = 1, or " + inLanguage(d.instancesAt, "backups: {managed: false}.", "state { managed = false }."),
+		Detail: "Managed state can be on only one node at a time.", Hint: "Write instances = 1, or " + rep.inLanguage("backups: {managed: false}.", "state { managed = false }."),
 		Related: []Range{note}})
 }
 

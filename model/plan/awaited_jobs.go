@@ -46,7 +46,7 @@ func (in Compose) startsWithoutJob(r *state.InstanceSpec, waiting *state.Instanc
 
 // checkAwaitedJobs refuses a start or restart of a service that has never run, if its job has failed or was removed, and does not run again now.
 func (c *composer) checkAwaitedJobs(s *config.Service) {
-	if !c.in.Adapt || !c.in.starts(s.Name) || !followsDocker(c.in.State, s) {
+	if !c.in.Adapt || !c.in.starts(s.Name) || !c.in.Model.FollowsDocker(s) {
 		return
 	}
 	hasRun := func(r state.Instance) bool {

@@ -29,8 +29,6 @@ type Compose struct {
 	Excluded []string // services taken out
 	// Needed are those of Excluded on which no remaining service may depend. Containers keep running without the others.
 	Needed []string
-	// IsProject says that the model was translated from a Compose file, so that hints can name that file's keys.
-	IsProject bool
 	// Adapt composes for the remaining nodes, with no operator to ask. A service that fits nowhere waits, and is no error.
 	Adapt bool
 	// Returns bring the data of services back to snapshots.
@@ -681,7 +679,7 @@ func (c *composer) string(e hcl.Expression, sc config.Scope) string {
 }
 
 func (c *composer) manifest() diff.Manifest {
-	m := diff.Manifest{OfCompose: c.isComposeProject(), Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Notes: c.notes, Moved: c.moved, Placements: c.explained, Paths: c.paths}
+	m := diff.Manifest{OfCompose: c.in.Model.IsCompose(), Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Notes: c.notes, Moved: c.moved, Placements: c.explained, Paths: c.paths}
 	var all []*state.InstanceSpec // the specs themselves are too large to be sorted
 	for _, byNode := range c.instances {
 		all = slices.AppendSeq(all, maps.Values(byNode))

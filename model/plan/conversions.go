@@ -79,7 +79,7 @@ func (in Compose) mayIgnoreDataOfOtherType(s *config.Service, component string) 
 		return in.Model.VolumeHolder(volume) != nil
 	}
 	if was == types.Process && s.Type == types.Job { // The node moves the files of a container's anonymous volumes into the job's.
-		return followsDocker(in.State, s)
+		return in.Model.FollowsDocker(s)
 	}
 	if was == types.Process { // The old data is in the other volumes of the service's image, so it is still in use.
 		return s.IsImageServer() && len(in.State.VolumeHolders(in.System, s.DataVolume())) > 0

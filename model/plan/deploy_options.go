@@ -29,7 +29,7 @@ func (in Compose) WithOptions(opts DeployOptions) Compose {
 		switch isMeant := len(opts.Only) == 0 || slices.Contains(opts.Only, service.Name); {
 		case isMeant && opts.StartStopped:
 			in.Halt[service.Name] = false
-		case !isMeant && slices.Contains(newest.Excluded, service.Name) && followsDocker(in.State, service): // it is in the model only for its dependents
+		case !isMeant && slices.Contains(newest.Excluded, service.Name) && in.Model.FollowsDocker(service): // it is in the model only for its dependents
 			in.Excluded = append(in.Excluded, service.Name)
 		case !isMeant && wasScaled:
 			in.Scaled = WithCount(in.Scaled, service.Name, count)

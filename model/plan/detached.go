@@ -44,7 +44,7 @@ func (c *composer) mayRunWithout(s *config.Service, name string) bool {
 // keyDespiteDependencies returns the key of the deployed container that differs from r only in dependencies that it can gain or lose while it runs, or "".
 func (c *composer) keyDespiteDependencies(r state.InstanceSpec) string {
 	s := c.named[r.Service]
-	mayDetach := followsDocker(c.in.State, s) || slices.Contains(c.detached, r.Service)
+	mayDetach := c.in.Model.FollowsDocker(s) || slices.Contains(c.detached, r.Service)
 	if !mayDetach && r.Spec.Launch.Mounts == "" {
 		return ""
 	}
@@ -87,7 +87,7 @@ func dependencyName(st *state.State, on string) string {
 func dropLaterDependencies(st *state.State, m *config.Model, instances []state.InstanceSpec) {
 	for i, r := range instances {
 		s := m.Service(r.Service)
-		if !followsDocker(st, s) {
+		if !m.FollowsDocker(s) {
 			continue
 		}
 		wanted := slices.Collect(maps.Values(s.DependsOn))

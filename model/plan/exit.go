@@ -5,17 +5,11 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
-	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // This file decides when a finished container of a Compose project runs again: only if a person starts it, or deploys a change of it.
-
-// followsDocker reports whether s is a service of a Compose project.
-func followsDocker(st *state.State, s *config.Service) bool {
-	return s != nil && s.HasImage() && s.Range.Filename == query.ComposeModelFile
-}
 
 // StartingOnly is like Halting for a start, but leaves the containers that the services depend on as they are.
 func StartingOnly(parse config.Parser, s *state.State, in state.Intent, services []string) (diff.Plan, config.Diagnostics) {
@@ -42,7 +36,7 @@ func (in Compose) isAbout(service string) bool {
 // runningFinishedAgain returns in with new instances for the jobs and finished containers that it starts. Replicas that still run are left alone.
 func (in Compose) runningFinishedAgain() Compose {
 	for _, s := range in.Model.Services {
-		if !in.starts(s.Name) || !followsDocker(in.State, s) {
+		if !in.starts(s.Name) || !in.Model.FollowsDocker(s) {
 			continue
 		}
 		all := slices.DeleteFunc(slices.Clone(in.State.ServiceInstances(in.System, s.Name)), func(r state.Instance) bool { return r.Obsolete })
@@ -62,7 +56,7 @@ func (in Compose) runningFinishedAgain() Compose {
 // setExits says for each container whether it has finished already, and whether the deployment depends on its exit code. A job keeps its
 // files for its next run instead.
 func (c *composer) setExits(s *config.Service) {
-	if !followsDocker(c.in.State, s) {
+	if !c.in.Model.FollowsDocker(s) {
 		return
 	}
 	isRunning := func(r state.Instance) bool { return r.Phase == state.Active && r.Exit == nil }
@@ -85,7 +79,7 @@ func (c *composer) inheritedExit(r *state.InstanceSpec) *state.Exit {
 		if old.Index != r.Index || staysElsewhere {
 			continue
 		}
-		isChangedByPerson := !c.in.Adapt && c.in.isAbout(r.Service) && !isSameProgram(*old, *r)
+		isChangedByPerson := !c.in.Adapt && c.in.isAbout(r.Service) && !isSameContainer(*old, *r)
 		if isChangedByPerson || old.Halted != "" && r.Halted == "" {
 			return nil
 		}

@@ -65,7 +65,7 @@ func (c *composer) wake(services []*config.Service) {
 // neededBy returns the dependencies without which s does not run. As under Docker, a container keeps running if it only connects to a stopped one.
 func (in Compose) neededBy(s *config.Service) []string {
 	return slices.DeleteFunc(dependenciesOf(s), func(name string) bool {
-		return followsDocker(in.State, s) && followsDocker(in.State, in.Model.Service(name)) && networkOwnerOf(s) != name
+		return in.Model.FollowsDocker(s) && in.Model.FollowsDocker(in.Model.Service(name)) && networkOwnerOf(s) != name
 	})
 }
 
@@ -117,7 +117,7 @@ func Halting(parse config.Parser, s *state.State, in state.Intent, services []st
 
 // startedWith returns the dependencies and jobs that a start of a Compose service includes. For other services, wake finds them.
 func (in Compose) startedWith(name string) []string {
-	if s := in.Model.Service(name); followsDocker(in.State, s) {
+	if s := in.Model.Service(name); in.Model.FollowsDocker(s) {
 		return append(dependenciesOf(s), s.ActivatesAfter...)
 	}
 	return nil

@@ -59,7 +59,7 @@ func (in Compose) restartedWith(m diff.Manifest) (names []string) {
 	for _, r := range m.Instances {
 		if !in.State.Instances.Has(r.Key) {
 			old, isDeployed := query.WantedInstance(in.State, in.System, r.Service)
-			isReplaced[r.Service] = isDeployed && !isSameProgram(old, r)
+			isReplaced[r.Service] = isDeployed && !isSameContainer(old, r)
 		}
 	}
 	for _, s := range in.Model.Services {
@@ -90,7 +90,7 @@ func (c *composer) settleJob(s *config.Service) bool {
 			continue
 		}
 		// A deployment would wait for a Compose job that it is not about, or fail with it. So the job is stopped, unless it has begun.
-		isCompose := followsDocker(c.in.State, s)
+		isCompose := c.in.Model.FollowsDocker(s)
 		isLeftOut := !c.in.Adapt && !old.Phase.Alive()
 		if isCompose && (c.in.Halt[s.Name] || isLeftOut) && old.Phase != state.Done {
 			old.Halted = cmp.Or(old.Halted, asked)

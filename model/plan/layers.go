@@ -2,7 +2,6 @@ package plan
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -31,7 +30,7 @@ func (c *composer) chooseWritableLayer(s *config.Service, r *state.InstanceSpec)
 	if len(earlier) > 0 && hasUnnamedWritableLayer(earlier[0]) && hasData(*r) {
 		c.warnOnce("%s gets the file /.dockerenv, as under Docker. Some programs then choose another data directory, so check that %[1]s still finds its data", s.Name)
 	}
-	identity := containerIdentity(*r)
+	identity := query.Definition(*r)
 	if isForced {
 		identity.Spec.Restarted = r.Spec.Restarted
 	}
@@ -43,16 +42,18 @@ func (c *composer) chooseWritableLayer(s *config.Service, r *state.InstanceSpec)
 
 const layerGenerationSeparator = "-"
 
-// layerDefinition returns the part of a layer's name that stays if its container is removed and created again.
-func layerDefinition(r state.InstanceSpec) string {
-	definition, _, _ := strings.Cut(r.Spec.Launch.Container.Layer, layerGenerationSeparator)
-	return definition
+// isSameContainer reports whether two instances run the same program, and no person has asked for a new container in between. The first part of a
+// layer's name is the digest of the definition for which the layer was made, and outlasts moves, edits of mounted files, and down and up.
+func isSameContainer(a, b state.InstanceSpec) bool {
+	digestA, _, _ := strings.Cut(a.Spec.Launch.Container.Layer, layerGenerationSeparator)
+	digestB, _, _ := strings.Cut(b.Spec.Launch.Container.Layer, layerGenerationSeparator)
+	return digestA == digestB && (digestA != "" || query.SameProgram(a, b))
 }
 
 // inheritContainerLayer reports whether r can keep an earlier instance's writable layer, and if so makes r match that instance.
 func (c *composer) inheritContainerLayer(s *config.Service, r *state.InstanceSpec, earlier []*state.InstanceSpec) bool {
 	asBefore := *r
-	if s.Range.Filename == query.ComposeModelFile { // the Compose translation now adds the mount option writable, which is not a change by the user
+	if c.in.Model.IsCompose() { // the Compose translation now adds the mount option writable, which is not a change by the user
 		asBefore.Spec.Launch.Binds = withoutWritableFileOption(r.Spec.Launch.Binds)
 	}
 	for _, old := range earlier {
@@ -62,7 +63,7 @@ func (c *composer) inheritContainerLayer(s *config.Service, r *state.InstanceSpe
 		} else if c.isRemoved(old) {
 			continue
 		}
-		if old.Index == r.Index && instanceID(containerIdentity(*old)) == instanceID(containerIdentity(c.withRoleOf(s, old, c.withMountsOf(old, wanted)))) {
+		if old.Index == r.Index && query.SameProgram(*old, c.withRoleOf(s, old, c.withMountsOf(old, wanted))) {
 			*r = wanted
 			r.Spec.Launch.Container.Layer = old.Spec.Launch.Container.Layer
 			return true
@@ -85,7 +86,7 @@ func (c *composer) isRemoved(old *state.InstanceSpec) bool {
 // withRoleOf returns a new instance with those settings of an ended container that come from its role, and not from its definition. A Compose service
 // is a job while another one waits for it, and has no restart policy while a command waits for its exit code.
 func (c *composer) withRoleOf(s *config.Service, old *state.InstanceSpec, r state.InstanceSpec) state.InstanceSpec {
-	if now := c.in.State.Instances.At(old.Key); !followsDocker(c.in.State, s) || now.Phase.Alive() && now.Exit == nil {
+	if now := c.in.State.Instances.At(old.Key); !c.in.Model.FollowsDocker(s) || now.Phase.Alive() && now.Exit == nil {
 		return r
 	}
 	is, was := &r.Spec, old.Spec
@@ -128,35 +129,20 @@ func hasData(r state.InstanceSpec) bool {
 	return r.Managed || len(r.Spec.Launch.Writes()) > 0 || slices.ContainsFunc(r.Spec.Launch.Binds.List(), func(b state.Bind) bool { return b.Own != "" })
 }
 
-// containerIdentity returns the parts of an instance whose change replaces its container. It omits the numbers that the cluster assigns, such as
-// ports, because a service that comes back may get different ones.
-func containerIdentity(r state.InstanceSpec) state.InstanceSpec {
-	spec := r.Spec
-	spec.Restarted, spec.Host, spec.Timeline, spec.Launch.Container.Layer = 0, "", "", ""
-	spec.Launch.Logging = state.Logging{} // release cb9a0d2 ignored it, so an unchanged Compose file may bring it
-	spec.UID, spec.IDs, spec.Ports = 0, nil, maps.Clone(spec.Ports)
-	if r.PerNode { // a container stays the same when its service gets replicas, or loses them
-		spec.Env = maps.Clone(spec.Env)
-		delete(spec.Env, diff.IndexVariable)
-	}
-	maps.DeleteFunc(spec.Ports, func(name string, _ int) bool { return spec.Scopes[name] != state.PortFixed })
-	return state.InstanceSpec{Spec: spec, Needs: r.Needs, Index: r.Index}
-}
-
 // continuesRunningContainer reports whether r replaces a container that Docker would leave running, because only the number of replicas or the
 // contents of mounts have changed.
 func (c *composer) continuesRunningContainer(r state.InstanceSpec) bool {
-	definition := func(r state.InstanceSpec) string {
+	withoutContents := func(r state.InstanceSpec) state.InstanceSpec {
 		binds := r.Spec.Launch.Binds.List()
 		for i := range binds {
 			binds[i].Revision = ""
 		}
 		r.Spec.Uses, r.Spec.Launch.Binds = nil, state.BindsOf(binds)
-		return instanceID(containerIdentity(r))
+		return r
 	}
 	return !c.in.Restart.of(r) && slices.ContainsFunc(c.existing[serviceOn{r.Service, r.Node}], func(old *state.Instance) bool {
 		runs := old.Phase == state.Active && !old.Obsolete && old.Halted == "" && old.Exit == nil
-		return runs && old.Index == r.Index && definition(old.InstanceSpec) == definition(c.withMountsOf(&old.InstanceSpec, r))
+		return runs && old.Index == r.Index && query.SameProgram(withoutContents(old.InstanceSpec), withoutContents(c.withMountsOf(&old.InstanceSpec, r)))
 	})
 }
 

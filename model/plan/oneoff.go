@@ -60,7 +60,7 @@ func (c *composer) preferLikelyNodes() {
 func OnlyAdds(s *state.State, p diff.Plan) bool {
 	return !slices.ContainsFunc(p.Gone, func(key string) bool {
 		old := s.Specs.At(key)
-		isRestarted := func(r state.InstanceSpec) bool { return r.Slot() == old.Slot() && isSameProgram(r, old) }
+		isRestarted := func(r state.InstanceSpec) bool { return r.Slot() == old.Slot() && isSameContainer(r, old) }
 		return !old.Job && !slices.ContainsFunc(p.Added, isRestarted)
 	})
 }

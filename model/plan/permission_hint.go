@@ -79,7 +79,7 @@ func (c *composer) rightsAsInDocker(s *config.Service, node string) rights.Asked
 
 // directoriesForVolumes returns the value of volumes_below that would replace the refused paths to which a Compose project writes, quoted for YAML.
 func (c *composer) directoriesForVolumes(asked rights.Asked, missing []rights.Permission) (dirs []string) {
-	if !c.in.IsProject {
+	if !c.in.Model.IsCompose() {
 		return nil
 	}
 	var written []string

@@ -7,8 +7,8 @@ import (
 	"strconv"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
-	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -58,7 +58,7 @@ func setIndexEnvVariable(r *state.InstanceSpec) {
 	if r.Spec.Env == nil {
 		r.Spec.Env = map[string]string{}
 	}
-	r.Spec.Env[diff.IndexVariable] = strconv.Itoa(r.Index)
+	r.Spec.Env[query.IndexVariable] = strconv.Itoa(r.Index)
 }
 
 // allowsSeveralPerNode reports whether more instances of r's service can run on r's node. If per_node asks for more and they cannot, a user's

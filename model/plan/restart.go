@@ -54,7 +54,7 @@ func RestartingByHand(parse config.Parser, s *state.State, in state.Intent, what
 		}
 		again.Restart, again.Halt = &what, maps.Collect(maps.All(again.Halt))
 		for _, name := range what.Services {
-			if what.Node == "" && followsDocker(s, again.Model.Service(name)) {
+			if what.Node == "" && again.Model.FollowsDocker(again.Model.Service(name)) {
 				again.Halt[name] = false
 			}
 		}

@@ -100,16 +100,11 @@ func unchangedSuccessor(s *state.State, old state.InstanceSpec) (state.InstanceS
 	}
 	for _, now := range s.ServiceInstances(old.System, old.Service) {
 		isRenumbered := now.Spec.UID != old.Spec.UID || now.Spec.Restarted != old.Spec.Restarted || now.Spec.Launch.Container.Layer != old.Spec.Launch.Container.Layer
-		if !now.Obsolete && now.Slot() == old.Slot() && isRenumbered && isSameProgram(now.InstanceSpec, old) {
+		if !now.Obsolete && now.Slot() == old.Slot() && isRenumbered && isSameContainer(now.InstanceSpec, old) {
 			return now.InstanceSpec, true
 		}
 	}
 	return old, false
-}
-
-func isSameProgram(a, b state.InstanceSpec) bool {
-	layer := layerDefinition(a)
-	return layer == layerDefinition(b) && (layer != "" || instanceID(containerIdentity(a)) == instanceID(containerIdentity(b)))
 }
 
 // preferredFor returns an instance of Compose.Prefer with the numbers that leave its unchanged successor running, if this is a rollback.
@@ -202,7 +197,7 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 	c.keepOwners()
 	c.setReservationProtocols(instances)
 	kept := slices.DeleteFunc(slices.Clone(parsed.Services), func(s *config.Service) bool { return slices.Contains(in.Excluded, s.Name) })
-	m := diff.Manifest{OfCompose: c.isComposeProject(), Instances: instances, Policies: policies(kept), Returns: returns, Moves: parsed.Distribution.Moves}
+	m := diff.Manifest{OfCompose: parsed.IsCompose(), Instances: instances, Policies: policies(kept), Returns: returns, Moves: parsed.Distribution.Moves}
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
 	m.Digest = DigestInstances(instances, query.SortedValues(c.reserved))
 	diff.Publish(&m, ingressesWithoutExcluded(parsed, in.Excluded))

@@ -26,7 +26,7 @@ func (l *layout) addApplicationAffinity() {
 	if !slices.ContainsFunc(l.services, l.hasDataWithoutFailover) {
 		return
 	}
-	if l.isComposeProject() { // The containers of a Compose project can use each other without depends_on, so keep all of them together.
+	if l.in.Model.IsCompose() { // The containers of a Compose project can use each other without depends_on, so keep all of them together.
 		l.preferOneNode(l.singleNodeUnits(l.services))
 		return
 	}
@@ -37,13 +37,9 @@ func (l *layout) addApplicationAffinity() {
 	}
 }
 
-func (c *composer) isComposeProject() bool {
-	return slices.ContainsFunc(c.services, func(s *config.Service) bool { return s.Range.Filename == query.ComposeModelFile })
-}
-
 // inLanguage returns the form of a piece of advice that fits the user's files.
 func (c *composer) inLanguage(compose, hcl string) string {
-	return suggest.InLanguage(c.isComposeProject(), compose, hcl)
+	return suggest.InLanguage(c.in.Model.IsCompose(), compose, hcl)
 }
 
 // hasDataWithoutFailover reports whether a node failure would make a service's data unavailable, or set it back to a snapshot.

@@ -119,7 +119,11 @@ func TestRecoveredApplicationStaysTogether(t *testing.T) {
 // deployProject deploys a model as the translation of a Compose file.
 func deployProject(t *testing.T, c *modeltest.Cluster, system, text string) (diff.Manifest, diff.Plan) {
 	t.Helper()
-	source := state.Source{Files: map[string][]byte{"compose.hcl": []byte(text)}}
+	return deploySource(t, c, system, state.Source{Files: map[string][]byte{"compose.hcl": []byte(text)}})
+}
+
+func deploySource(t *testing.T, c *modeltest.Cluster, system string, source state.Source) (diff.Manifest, diff.Plan) {
+	t.Helper()
 	model, diags := config.ParseKnown(source)
 	if diags.HasErrors() {
 		t.Fatal(diags)

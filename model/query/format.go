@@ -5,11 +5,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
-
-// ComposeModelFile is the file of a model that was translated from a Compose project. Before State version 22, only this name showed that.
-const ComposeModelFile = "compose.hcl"
 
 // Up to release cb9a0d2, the facts of a state.SourceFormat were stored as comments at the top of the model.
 const (
@@ -40,7 +38,7 @@ func HasOldLabelRules(source state.Source) bool {
 }
 
 func splitLeadingComments(source state.Source) (comments []string, model []byte) {
-	for model = source.Files[ComposeModelFile]; bytes.HasPrefix(model, []byte("#")); {
+	for model = source.Files[config.ComposeModelFile]; bytes.HasPrefix(model, []byte("#")); {
 		var line []byte
 		line, model, _ = bytes.Cut(model, []byte("\n"))
 		comments = append(comments, string(line))
@@ -50,11 +48,7 @@ func splitLeadingComments(source state.Source) (comments []string, model []byte)
 
 // IsComposeProject reports whether a model was translated from a Compose project.
 func IsComposeProject(source state.Source) bool {
-	if source.Format.Language != "" {
-		return source.Format.Language == state.LanguageCompose
-	}
-	_, translated := source.Files[ComposeModelFile]
-	return translated
+	return config.LanguageOf(source) == state.LanguageCompose
 }
 
 // RunsComposeProject reports whether the last model of a system was translated from a Compose project.
@@ -91,7 +85,7 @@ func HasNothingToGoBackTo(s *state.State, system string) bool {
 func IsSameTranslation(a, b state.Source) bool {
 	withoutComments := func(source state.Source) map[string][]byte {
 		files := maps.Clone(source.Files)
-		_, files[ComposeModelFile] = splitLeadingComments(source)
+		_, files[config.ComposeModelFile] = splitLeadingComments(source)
 		return files
 	}
 	return IsComposeProject(a) && IsComposeProject(b) && maps.EqualFunc(withoutComments(a), withoutComments(b), bytes.Equal)

@@ -150,7 +150,6 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 func planModel(compose plan.Compose, d diff.Draft) (change, error) {
 	s, system, model := compose.State, compose.System, compose.Model
 	compose.Packages, compose.Schemas, compose.Excluded, compose.Scaled = d.Packages, d.Schemas, d.Excluded, d.Scaled
-	compose.IsProject = query.IsComposeProject(d.Source)
 	run := compose.Run
 	if d.Kind == state.KindDeploy {
 		run = compose.Deployment

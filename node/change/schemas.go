@@ -28,7 +28,7 @@ func (n *Deployer) readSQLPackages(ctx context.Context, s *state.State, req api.
 	if err := checkModelFitsMemory(req.Files, confine.AvailableMemory); err != nil {
 		return nil, nil, err
 	}
-	source := state.Source{Files: req.Files}
+	source := state.Source{Files: req.Files, Format: state.SourceFormat{Language: state.SourceLanguage(req.Language)}}
 	model, diags := parsed.Model(source)
 	if diags.HasErrors() {
 		return nil, nil, nil // the errors are reported when the model is composed

@@ -101,7 +101,7 @@ func (p *preparation) forEachDistinctBuild(ctx context.Context, all []imageBuild
 	var order []result
 	groups := map[result][]imageBuild{}
 	for _, b := range all {
-		platform, err := source.ImageSystem(b.svc, *b.pkg, members.Members)
+		platform, err := source.ImageSystem(p.model.Config, b.svc, *b.pkg, members.Members)
 		if err != nil && p.model.Compose != nil {
 			err = amendError(err, "", "give the service a platform, such as linux/amd64")
 		}

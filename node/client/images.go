@@ -26,7 +26,7 @@ func (s *modelUpload) uploadImage(ctx context.Context, svc *config.Service, pkg 
 	if err != nil {
 		return err
 	}
-	system, err := source.ImageSystem(svc, pkg, members)
+	system, err := source.ImageSystem(s.model.Config, svc, pkg, members)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ type cacheEntry struct {
 	diags  config.Diagnostics
 }
 
-// Model is config.ParseKnown with a cache, keyed by the files' content. Callers must not change the model.
+// Model is config.ParseKnown with a cache, keyed by the language and the files' content. Callers must not change the model.
 func Model(src state.Source) (*config.Model, config.Diagnostics) {
 	sum, size := sourceDigest(src)
 	parsedModelCache.Lock()
@@ -56,9 +56,10 @@ func Model(src state.Source) (*config.Model, config.Diagnostics) {
 	return p.model, p.diags
 }
 
-// sourceDigest returns a digest of the names and contents of a source's files, and their size.
+// sourceDigest returns a digest of the language, names and contents of a source's files, and their size.
 func sourceDigest(src state.Source) (sum [sha256.Size]byte, size int) {
 	h := sha256.New()
+	h.Write([]byte(config.LanguageOf(src)))
 	for _, name := range state.SortedKeys(src.Files) {
 		text := src.Files[name]
 		h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(name))))

@@ -372,7 +372,7 @@ func (p *Plan) describeKnownFieldChanges(s *state.State, a, b state.InstanceSpec
 		add("its command changed")
 	}
 	for _, k := range query.ChangedKeys(x.Env, y.Env) {
-		if k == IndexVariable && a.PerNode != b.PerNode {
+		if k == query.IndexVariable && a.PerNode != b.PerNode {
 			add("the number of instances on each node changed")
 			continue
 		}
@@ -759,9 +759,6 @@ func PastChange(s *state.State, old *state.InstanceSpec, r state.InstanceSpec) C
 
 // PackageChanged is the reason in a plan for an instance whose package or image has changed.
 const PackageChanged = "its package changed"
-
-// IndexVariable is the environment variable that tells an instance its index among those of its service on one node.
-const IndexVariable = "ISONOMIA_INDEX"
 
 func describeMigrations(a, b state.InstanceSpec) string {
 	was, is := 0, *b.Spec.Schema

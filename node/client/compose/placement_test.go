@@ -74,7 +74,7 @@ func (c site) commit(system string, m *Model, options plan.DeployOptions) (diff.
 		}
 	}
 	m.Source.Format.Language = state.LanguageCompose
-	manifest, diags := plan.Compose{State: then, System: system, Model: m.Config, Packages: packages, IsProject: true}.WithOptions(options).Deployment()
+	manifest, diags := plan.Compose{State: then, System: system, Model: m.Config, Packages: packages}.WithOptions(options).Deployment()
 	if diags.HasErrors() {
 		return diff.Plan{}, diags
 	}

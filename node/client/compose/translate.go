@@ -189,7 +189,7 @@ func (t *translator) parseModel() {
 	t.writeHostPathVolumes()
 	var text []byte
 	text, t.origins = t.tree.format()
-	t.Source = state.Source{Files: map[string][]byte{ModelFile: text}, Labels: t.volumeDisplayNames()}
+	t.Source = state.Source{Files: map[string][]byte{ModelFile: text}, Format: state.SourceFormat{Language: state.LanguageCompose}, Labels: t.volumeDisplayNames()}
 	parsed, diags := config.ParseKnown(t.Source)
 	reader := message.Reader{Labels: label.Set{Compose: true, Services: t.Source.Labels}}
 	for _, d := range diags {

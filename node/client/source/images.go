@@ -13,7 +13,7 @@ import (
 
 // ImageSystem returns the platform that an image must be for. That is the platform that the model names, or else the
 // one that all nodes share.
-func ImageSystem(svc *config.Service, pkg config.Package, members []api.Member) (string, error) {
+func ImageSystem(m *config.Model, svc *config.Service, pkg config.Package, members []api.Member) (string, error) {
 	if pkg.System != "" {
 		return pkg.System, nil
 	}
@@ -25,7 +25,7 @@ func ImageSystem(svc *config.Service, pkg config.Package, members []api.Member) 
 		return all[0], nil
 	}
 	return "", &api.Error{Code: api.CodeInvalidModel, Where: config.Line(pkg.Range), Message: fmt.Sprintf("image of service %q: the nodes have different platforms: %s", svc.Name, strings.Join(all, ", ")),
-		Hint: suggest.InLanguage(pkg.Range.Filename == api.ComposeModelFile, "Give the service a platform, such as platform: "+all[0]+".",
+		Hint: suggest.InLanguage(m.IsCompose(), "Give the service a platform, such as platform: "+all[0]+".",
 			fmt.Sprintf("Write image = { %q = %q }, with an entry for each platform on which the service may run.", all[0], pkg.Location))}
 }
 

@@ -18,7 +18,7 @@ import (
 // Read reads the files of a model: *.hcl and *.hcl.json directly in dir, not hidden, of bounded size. Of the files with
 // values for variables, it reads only the automatic ones, such as *.auto.vars.hcl.
 func Read(dir string) (state.Source, error) {
-	src := state.Source{Files: map[string][]byte{}}
+	src := state.Source{Files: map[string][]byte{}, Format: state.SourceFormat{Language: state.LanguageHCL}}
 	entries, err := os.ReadDir(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
