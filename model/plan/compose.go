@@ -56,6 +56,8 @@ type Compose struct {
 	NoStart bool
 	// Likely has the instances whose nodes the services that are not deployed should get.
 	Likely []state.InstanceSpec
+
+	held map[string]state.Reservation // by key: the numbers that a rollback keeps, rather than those of Prefer
 }
 
 // composer holds one composition while it is made.
@@ -272,7 +274,6 @@ func (c *composer) recall() {
 		c.preferPortsAndIDsOfReplaced(r)
 	}
 	for _, r := range c.in.Prefer {
-		r = c.in.preferredFor(r)
 		prefer(r)
 		c.restarts[r.Slot()] = r.Spec.Restarted
 	}

@@ -158,7 +158,7 @@ func withoutWritableFileOption(binds state.Binds) state.Binds {
 func (c *composer) layerPredecessors(service, node string) (all []*state.InstanceSpec) {
 	for _, old := range c.in.Prefer {
 		if old.Service == service {
-			all = append(all, new(c.in.preferredFor(old)))
+			all = append(all, &old)
 		}
 	}
 	var elsewhere, obsolete []*state.InstanceSpec

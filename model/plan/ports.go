@@ -170,9 +170,10 @@ func (a *allotter) holders(r state.Reservation, within ids.Range) string {
 // reserve gives every placed instance its ports, and every service its uid. Services with the least choice come first,
 // so that a number in the model is not given to a service that would take any.
 func (c *composer) reserve() {
-	for _, s := range c.services {
-		c.keepNumbers(s)
+	if c.in.RollsBack {
+		c.keepNumbers(func(key string) state.Reservation { return c.in.held[key] })
 	}
+	c.keepNumbers(func(key string) state.Reservation { return cmp.Or(c.preferred[key], c.in.State.Reservations.At(key)) })
 	c.keepOwners()
 	for _, scope := range []state.PortAssign{state.PortFixed, state.PortShared, state.PortPrivate} {
 		if scope == state.PortShared && len(c.in.Model.IDs) > 0 {
@@ -350,16 +351,15 @@ func (c *composer) keepOwners() {
 	}
 }
 
-// keepNumbers keeps the numbers that the service holds, still wants, and that are in range. It runs for all services
-// before any allocation, so that no new service takes such a number.
-func (c *composer) keepNumbers(s *config.Service) {
-	for _, w := range c.wanted(s) {
-		have, ok := c.in.State.Reservations.Get(w.Key())
-		if preferred, set := c.preferred[w.Key()]; set {
-			have, ok = preferred, true
-		}
-		if ok && have.Scope == w.Scope && mayKeep(c, w, have.Number) { // else it gets a new one
-			c.take(have)
+// keepNumbers keeps the former numbers that the services still want, and that are in range. It runs before any allocation, so that no new service
+// takes such a number.
+func (c *composer) keepNumbers(former func(key string) state.Reservation) {
+	for _, s := range c.services {
+		for _, w := range c.wanted(s) {
+			_, isKept := c.reserved[w.Key()]
+			if have := former(w.Key()); !isKept && have.Resource != "" && have.Scope == w.Scope && mayKeep(c, w, have.Number) { // else it gets a new one
+				c.take(have)
+			}
 		}
 	}
 }

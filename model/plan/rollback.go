@@ -50,8 +50,8 @@ func composeParsed(s *state.State, in state.Intent, m *config.Model) Compose {
 }
 
 // ComposeRollback returns the manifest of a settled intent. It has exactly the old instances if all their nodes are up,
-// their numbers are free and their data are the same. Else the intent's source is composed again, and prefers the old
-// instances. Target 0 is the empty manifest. The data stay as they are, except for the returns.
+// their numbers are free, their data are the same, and the cluster has chosen nothing else since. Else the intent's source is composed again:
+// see keepingChoices. Target 0 is the empty manifest. The data stay as they are, except for the returns.
 func ComposeRollback(s *state.State, system string, target uint64, returns []state.Return) (diff.Manifest, config.Diagnostics) {
 	if target == 0 {
 		return Compose{State: s, System: system, Model: &config.Model{}}.Run()
@@ -66,12 +66,14 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 	if diags.HasErrors() {
 		return diff.Manifest{}, diags
 	}
-	if complete && restorable(s, system, specs) && onTimelines(s, specs, returns) && inventory.CheckLoads(s, specs, returns) == nil {
+	again := composeParsed(s, in, m)
+	again.Prefer, again.RollsBack, again.Returns, again.Jobs = specs, true, returns, JobsGone
+	again, hasOtherChoices := again.keepingChoices()
+	if complete && !hasOtherChoices && restorable(s, system, specs) && onTimelines(s, specs, returns) && inventory.CheckLoads(s, specs, returns) == nil {
 		back := restore(s, in, m, append(specs, jobsThatOutlastRollback(s, in, m)...), returns)
 		return back, ingressConflicts(s, system, m, back)
 	}
-	again := composeParsed(s, in, m)
-	again.Prefer, again.RollsBack, again.Returns, again.Jobs = besideStrandedData(s, specs), true, returns, JobsGone
+	again.Prefer = besideStrandedData(s, again.Prefer)
 	back, diags := again.Run()
 	return back, append(diags, ingressConflicts(s, system, m, back)...)
 }
@@ -90,34 +92,6 @@ func besideStrandedData(s *state.State, specs []state.InstanceSpec) []state.Inst
 		}
 	}
 	return specs
-}
-
-// unchangedSuccessor returns the instance that runs in the place of old with the same program, but has been restarted since, or has got another user id and layer
-// by down and up. Neither is a reason for a rollback to restart it again.
-func unchangedSuccessor(s *state.State, old state.InstanceSpec) (state.InstanceSpec, bool) {
-	if sys := s.Systems.At(old.System); sys.Settled != sys.Intent { // the present instances may be the ones that have failed
-		return old, false
-	}
-	for _, now := range s.ServiceInstances(old.System, old.Service) {
-		isRenumbered := now.Spec.UID != old.Spec.UID || now.Spec.Restarted != old.Spec.Restarted || now.Spec.Launch.Container.Layer != old.Spec.Launch.Container.Layer
-		if !now.Obsolete && now.Slot() == old.Slot() && isRenumbered && isSameContainer(now.InstanceSpec, old) {
-			return now.InstanceSpec, true
-		}
-	}
-	return old, false
-}
-
-// preferredFor returns an instance of Compose.Prefer with the numbers that leave its unchanged successor running, if this is a rollback.
-func (in Compose) preferredFor(old state.InstanceSpec) state.InstanceSpec {
-	if !in.RollsBack {
-		return old
-	}
-	now, _ := unchangedSuccessor(in.State, old)
-	old.Spec.Restarted, old.Spec.Launch.Container.Layer = now.Spec.Restarted, now.Spec.Launch.Container.Layer
-	if in.rangeOf(state.Reservation{Resource: "uids", Scope: state.PortShared}).Contains(now.Spec.UID) {
-		old.Spec.UID = now.Spec.UID
-	}
-	return old
 }
 
 // WithUndoOfRunningDeployment adds to returns what undoes the restores and migrations of a deployment that has not succeeded, for a change that ends
@@ -141,7 +115,7 @@ func restorable(s *state.State, system string, instances []state.InstanceSpec) b
 		if n, ok := s.Nodes.Get(r.Node); !ok || !n.Takes() || n.Host != s.AnnouncedHost(r) || !newestSecrets(s, r) {
 			return false
 		}
-		if _, runsAlready := unchangedSuccessor(s, r); runsAlready || differsInBeingStopped(s, r) {
+		if differsInBeingStopped(s, r) {
 			return false
 		}
 		if c := s.Custody.At(r.CustodyKey()); r.Managed && c.Node != "" && c.Node != r.Node && (r.Replicates || !canLeave(s, c.Node)) {
