@@ -120,9 +120,10 @@ type projectInputNames struct {
 	Paths map[string]struct {
 		Kind string `json:"kind"`
 	} `json:"paths"`
-	Builds     map[string]string `json:"builds"`
-	Unapplied  []string          `json:"unapplied"`
-	LabelHosts []string          `json:"label_hosts"`
+	Builds      map[string]string `json:"builds"`
+	Unapplied   []string          `json:"unapplied"`
+	LabelHosts  []string          `json:"label_hosts"`
+	Definitions map[string]string `json:"definitions"`
 }
 
 // Outline returns the names of the project's files and variables, without their texts and values. It returns nil for nil.

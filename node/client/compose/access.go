@@ -31,15 +31,9 @@ func (s *service) mayRunOn(n api.ContainerRights) bool {
 	return len(pins) == 0 || slices.Contains(pins, any(n.Node))
 }
 
-// shouldApplyOptionalSetting reports whether an optional setting takes effect: a node must allow it, and the service must be new, changed or recreated.
-func (t *translator) shouldApplyOptionalSetting(s *service, has func(api.ContainerRights) bool) bool {
-	if !t.someNodeAllows(s, has) {
-		return false
-	}
-	selection := t.project.Selection
-	isChanged := t.changed[s.Name] || t.project.deployed.service(s.name) == nil || selection.Recreates && selection.includes(s.name)
-	s.lacksOptionalSetting = !isChanged
-	return isChanged
+// shouldApplyOptionalSetting reports whether an optional setting takes effect: a node must allow it, and an unchanged service must have it already.
+func (t *translator) shouldApplyOptionalSetting(s *service, isDeployed bool, has func(api.ContainerRights) bool) bool {
+	return t.someNodeAllows(s, has) && (isDeployed || !t.isUnchanged(s))
 }
 
 func allowsHostNetwork(n api.ContainerRights) bool { return n.HostNetwork }
@@ -88,7 +82,7 @@ func (t *translator) resolveNetworkMode(s *service) {
 	at, owner := s.at.withKeys("network_mode"), t.resolveNetworkOwner(s)
 	switch mode := s.NetworkMode; {
 	case mode == "" || mode == "bridge" || mode == "default":
-	case owner.NetworkMode == "host" && !owner.isReplicatedPostgres() && t.shouldApplyOptionalSetting(owner, allowsHostNetwork):
+	case owner.NetworkMode == "host" && !owner.isReplicatedPostgres() && t.shouldApplyOptionalSetting(owner, t.deployedSetting(owner, "host_network") != nil, allowsHostNetwork):
 		s.hostNetwork = true
 	case mode == "host":
 		t.addWarning(at, "List any other ports under ports, and call other services by name. localhost is the container itself, and broadcasts do not reach the container. "+
@@ -128,7 +122,7 @@ func (t *translator) convertDeviceMount(s *service, m mount) bool {
 	allows := func(n api.ContainerRights) bool {
 		return device.From == rights.TunDevice || rights.Mount{From: device.From}.Within(n.Devices...)
 	}
-	if !t.shouldApplyOptionalSetting(s, allows) {
+	if !t.shouldApplyOptionalSetting(s, t.deployedSetting(s, "devices").hasText(device.String()), allows) {
 		t.addWarning(m.at, t.optionalSettingHint(s, allows, rights.Permission{Kind: rights.KindDevice, Value: device.From}), "%s is mounted like a file, so the container cannot use it as a device", device.From)
 		return false
 	}
@@ -152,7 +146,7 @@ func (t *translator) writeHostAccess(s *service) {
 	t.writeAttributeIfNonZero(t.pathOfKeyOrAlternative(s, "devices", "volumes"), "devices", s.devices)
 	t.writeAttributeIfNonZero(s.at.withKeys("privileged"), "privileged", s.Privileged)
 	if i := slices.IndexFunc(s.SecurityOpt, isSeccompUnconfined); i >= 0 && !s.Privileged {
-		if at := s.at.withKeys("security_opt", s.SecurityOpt[i]); t.shouldApplyOptionalSetting(s, allowsPrivileged) {
+		if at := s.at.withKeys("security_opt", s.SecurityOpt[i]); t.shouldApplyOptionalSetting(s, t.deployedSetting(s, "seccomp") != nil, allowsPrivileged) {
 			t.writeAttribute(at, "seccomp", false)
 		} else {
 			t.addWarning(at, t.optionalSettingHint(s, allowsPrivileged, rights.Permission{Kind: rights.KindPrivileged}), "%s has no effect here", s.SecurityOpt[i])

@@ -30,6 +30,11 @@ func (d *Deployed) config() (*config.Model, config.Diagnostics) {
 
 func (d *Deployed) service(name string) *element { return d.tree().block("service", name) }
 
+// deployedSetting returns an attribute of the run block with which a service is deployed, or nil.
+func (t *translator) deployedSetting(s *service, name string) *element {
+	return t.project.deployed.service(s.name).child("run").child(name)
+}
+
 func (d *Deployed) hasService(is func(service *element) bool) bool {
 	return slices.ContainsFunc(d.tree().all("service"), is)
 }
@@ -102,20 +107,6 @@ func (d *Deployed) secretsOfVariable(variable string) map[string]bool {
 	names := settings.secrets()
 	maps.DeleteFunc(names, func(name string, _ bool) bool { return state.IsSealedText(name) })
 	return names
-}
-
-// isUnchanged reports whether a service of a new translation is deployed with the same image and inner blocks. It ignores the attributes that
-// different releases generate differently from the same Compose file, and the blocks that ignored names.
-func (d *Deployed) isUnchanged(service *element, ignored ...string) bool {
-	essence := func(s *element) *element {
-		s = withCommandInEntrypoint(s).without(func(e *element) bool {
-			return slices.Contains([]string{"create_paths", "writable", "second_copy", "log_driver", "log_options"}, e.name) || e.value == "" && len(e.body) == 0
-		})
-		s.body = slices.DeleteFunc(s.body, func(e *element) bool { return e.value != "" && e.name != "image" || slices.Contains(ignored, e.name) })
-		return s
-	}
-	deployed := d.service(service.label)
-	return deployed != nil && essence(deployed).equal(essence(service))
 }
 
 // withCommandInEntrypoint returns a copy of a service's block in a form for comparing. Release cb9a0d2 joined the entry point and the command, and a

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -162,12 +163,19 @@ func TestOnlyUpAcceptsAFailureThatInterruptsNothing(t *testing.T) {
 
 func TestDefaultRestartPolicyReplacesNoContainer(t *testing.T) {
 	t.Parallel()
-	deployed := &Deployed{}
-	deployed.Model = string(load(t, web+"    restart: on-failure", nil).Translate(nil).Source.Files[ModelFile])
-	for keys, want := range map[string]string{"": "on-failure", "    volumes: [/data]": "on-failure", "    logging: {driver: journald}": "on-failure", "    user: '5'": "no"} {
-		p := load(t, web+keys, nil)
-		p.setLastDeployment(deployed)
-		has(t, p.Translate(nil), fmt.Sprintf("restart = %q", want))
+	const client = "  client: {image: web, depends_on: [web]}" // which makes web a server
+	first := load(t, web+client, nil)
+	recorded := deploy(t, first.Translate(nil))
+	ofEarlierRelease := deploy(t, first.Translate(nil))
+	ofEarlierRelease.Project.Inputs = bytes.Replace(ofEarlierRelease.Project.Inputs, []byte(`"definitions"`), []byte(`"unknown"`), 1)
+	for keys, want := range map[string]string{"": "on-failure", "    labels: [a=b]": "on-failure", "    logging: {driver: journald}": "on-failure", "    user: '5'": "no"} {
+		for d, wantReads := range map[*Deployed]int{recorded: 0, ofEarlierRelease: 1} {
+			reads := 0
+			m := Load(t.Context(), Options{Dir: load(t, web+keys, nil).Dir, Deployed: outlined(d, &reads)}).Translate(nil)
+			if has(t, m, fmt.Sprintf("restart = %q", want)); reads != wantReads {
+				t.Errorf("%q: the stored project was read %d times, want %d", keys, reads, wantReads)
+			}
+		}
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/isonomia-mesh/isonomia/model/rights"
-	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // applyDriverOptions converts a volume with driver_opts into the bind mount or tmpfs that they describe. Other mounts are returned unchanged.
@@ -91,7 +90,7 @@ func (t *translator) tryMountNullDevice(s *service, m mount) bool {
 	if !ok || device.From != rights.NullDevice || s.isReplicatedPostgres() {
 		return false
 	}
-	if t.project.deployed.hasMountAt(s.name, m.Target) && !t.shouldApplyOptionalSetting(s, func(api.ContainerRights) bool { return true }) {
+	if t.project.deployed.hasMountAt(s.name, m.Target) && t.isUnchanged(s) {
 		return false
 	}
 	s.devices = append(s.devices, device.String())

@@ -122,7 +122,8 @@ type Project struct {
 	fromCluster bool              // the project was loaded from the cluster by LoadStored, not from a local checkout
 	storedRoot  string            // the temporary directory of LoadStored
 
-	hostsOfOldLabels func() ([]string, error) // calls Deployed.findHostsOfOldLabels once, and only if needed, because that reads the stored files
+	definitions   map[string]definitionDigest // by the services' names in the model
+	storedProject func() (*Project, error)    // calls Deployed.load once, and only if needed, because that fetches the values of variables
 }
 
 // FileIn returns the path of the Compose file in a directory, or "".
@@ -160,9 +161,9 @@ func newProject(ctx context.Context, deployed *Deployed) *Project {
 	logrus.SetOutput(io.Discard) // silence the Compose loader: its warnings have no line numbers, and may quote part of a password
 	p := &Project{docs: newYAMLDocuments(), Source: state.Source{Files: map[string][]byte{}}, variables: newVariableTracker(),
 		secrets: map[string]string{}, missingIncludeEnvs: map[string][]*yaml.Node{}, givenVariables: types.Mapping{},
-		markedEnvironments: map[string]types.Mapping{}, standIns: map[string]string{}}
+		markedEnvironments: map[string]types.Mapping{}, standIns: map[string]string{}, definitions: map[string]definitionDigest{}}
 	p.setLastDeployment(deployed)
-	p.hostsOfOldLabels = sync.OnceValues(func() ([]string, error) { return deployed.findHostsOfOldLabels(ctx) })
+	p.storedProject = sync.OnceValues(func() (*Project, error) { return deployed.load(ctx) })
 	return p
 }
 
@@ -295,7 +296,7 @@ func (p *Project) runComposeLoader(ctx context.Context, details types.ConfigDeta
 		}
 		p.markedEnvironments[name] = p.serviceEnvironment(&s)
 		s.Environment = p.variables.revealAll(p.markedEnvironments[name]).ToMappingWithEquals()
-		p.spec.Services[name] = s
+		p.spec.Services[name], p.definitions[toValidModelName(name)] = s, digestDefinition(s)
 	}
 	if len(p.spec.Services) == 0 && len(p.scale) == 0 {
 		p.addError(keyPath{"services"}, "Add a service, or enable services with --profile. To stop all services, undeploy the system.", "the project has no service to run")

@@ -50,8 +50,6 @@ type service struct {
 	devices      []string
 	hostNetwork  bool
 	networkOwner *service // the service whose network this one shares, or nil
-
-	lacksOptionalSetting bool // see Model.withheld
 }
 
 func (t *translator) addService(c *types.ServiceConfig, images map[string]image.Config) {
@@ -105,7 +103,6 @@ func (t *translator) writeService(s *service) {
 			t.writeBlock(onDemand.at, "on_demand", "", func() { t.copyAttributes(onDemand, blockAttributeNames("on_demand")...) })
 		}
 		t.keepUnsealedValues(s, t.open)
-		t.keepDefaultRestartPolicy(s, t.open)
 	})
 }
 
@@ -210,8 +207,10 @@ func (t *translator) restartPolicy(s *service) string {
 		return types.RestartPolicyNo
 	case p == nil && s.Restart == types.RestartPolicyUnlessStopped:
 		return types.RestartPolicyAlways
+	case p == nil && s.Restart == "":
+		return t.defaultRestartPolicy(s)
 	case p == nil:
-		return cmp.Or(s.Restart, t.defaultRestartPolicy(s))
+		return s.Restart
 	case p.Condition == "none":
 		return types.RestartPolicyNo
 	case p.MaxAttempts != nil && *p.MaxAttempts > 0:

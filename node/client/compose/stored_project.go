@@ -42,6 +42,20 @@ func LoadStored(ctx context.Context, opts Options) *Project {
 	return p
 }
 
+// load loads the Compose files with which the project was deployed. It returns nil if the cluster has none.
+func (d *Deployed) load(ctx context.Context) (_ *Project, err error) {
+	if d == nil || d.Project == nil {
+		return nil, nil
+	}
+	whole := *d
+	if whole.Whole = nil; d.Whole != nil {
+		if whole.Project, err = d.Whole(); err != nil || whole.Project == nil {
+			return nil, err
+		}
+	}
+	return LoadStored(ctx, Options{Deployed: &whole}), nil
+}
+
 // writeStoredFiles writes the stored project's files below root, for the Compose loader to read, and returns the project's directory.
 func (p *Project) writeStoredFiles(root string) (dir string, err error) {
 	files := maps.Clone(p.deployed.Project.Files)

@@ -1,7 +1,6 @@
 package compose
 
 import (
-	"context"
 	"errors"
 	"slices"
 
@@ -51,7 +50,7 @@ func (s *blockSelector) mayExposeTooMuch(b *modelBlock) bool {
 	if !slices.ContainsFunc(b.needs, s.isOrphan) {
 		return false
 	}
-	hosts, err := s.project.hostsOfOldLabels()
+	hosts, err := s.project.findHostsOfOldLabels()
 	if err != nil {
 		s.addError(nil, "Try again, or add --remove-orphans.", "the Compose files of generation %d cannot be read: %v", s.project.deployed.Generation, err)
 	}
@@ -64,21 +63,16 @@ func (s *blockSelector) isOrphan(name string) bool {
 }
 
 // findHostsOfOldLabels returns the hosts whose ingresses release cb9a0d2 made of Traefik's labels. Only the stored Compose files tell.
-func (d *Deployed) findHostsOfOldLabels(ctx context.Context) (hosts []string, err error) {
-	if d == nil || d.Project == nil {
-		return nil, nil
+func (p *Project) findHostsOfOldLabels() (hosts []string, err error) {
+	stored, err := p.storedProject()
+	if stored == nil {
+		return nil, err
 	}
+	d := &p.deployed
 	m, diags := d.config()
 	if diags.HasErrors() {
 		return nil, diags
 	}
-	whole := *d
-	if whole.Whole = nil; d.Whole != nil {
-		if whole.Project, err = d.Whole(); err != nil || whole.Project == nil {
-			return nil, err
-		}
-	}
-	stored := LoadStored(ctx, Options{Deployed: &whole})
 	if stored.spec == nil {
 		return nil, errors.New(stored.diagnostics.Error())
 	}

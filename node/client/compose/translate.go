@@ -58,8 +58,6 @@ type Model struct {
 
 	usesLabels bool // at least one ingress entry came from Traefik's labels
 	isParsed   bool // the whole project's model was parsed without errors
-	// withheld has the blocks of the services that lack an optional setting only because they may be unchanged, by their names in the Compose file.
-	withheld map[string]*element
 
 	mounted map[string]*ProjectFiles // the project's mounted files and directories, by the name of their volume or package
 
@@ -86,7 +84,6 @@ type translator struct {
 
 	traefiks    []traefikService  // the services that run Traefik itself
 	labelsError string            // why a first translation with Traefik's labels failed; if set, this translation ignores the labels
-	changed     map[string]bool   // the deployed services that are known to have changed, and so get their optional settings (see access.go)
 	volumeNames map[string]string // each volume's name in the model, by its display label
 
 	hostPathChoices map[string]string // the values of x-isonomia.host_paths, by path
@@ -95,37 +92,23 @@ type translator struct {
 
 // Translate generates the HCL model. images holds the configurations of the images that are known, by the service's name in the model.
 func (p *Project) Translate(images map[string]image.Config) *Model {
-	m := p.translateWithValidLabels(images, nil)
-	changed := map[string]bool{}
-	for name, block := range m.withheld {
-		if !p.deployed.isUnchanged(block) {
-			changed[name] = true
-		}
-	}
-	if len(changed) == 0 {
-		return m
-	}
-	return p.translateWithValidLabels(images, changed)
-}
-
-func (p *Project) translateWithValidLabels(images map[string]image.Config, changed map[string]bool) *Model {
-	m := p.translate(images, changed, "")
+	m := p.translate(images, "")
 	if !m.usesLabels || m.isParsed {
 		return m
 	}
 	// Docker still runs a project whose labels Traefik rejects, so retry without the labels instead of failing.
-	if without := p.translate(images, changed, m.firstError()); without.isParsed {
+	if without := p.translate(images, m.firstError()); without.isParsed {
 		return without
 	}
 	return m
 }
 
-func (p *Project) translate(images map[string]image.Config, changed map[string]bool, labelsError string) *Model {
-	m := &Model{project: p, tree: &element{}, withheld: map[string]*element{}, Secrets: map[string]string{}, Data: map[string]Data{}, KeepImages: map[string]time.Duration{},
+func (p *Project) translate(images map[string]image.Config, labelsError string) *Model {
+	m := &Model{project: p, tree: &element{}, Secrets: map[string]string{}, Data: map[string]Data{}, KeepImages: map[string]time.Duration{},
 		Builds: map[string]*Build{}, Outside: map[string]string{}, mounted: map[string]*ProjectFiles{},
 		KeptPackages: map[string]map[string]string{}, paths: map[string]recordedPath{}, builtTags: map[string]string{}, secretNames: map[password]string{}}
 	t := &translator{Model: m, open: m.tree, diagnosticReport: diagnosticReport{docs: p.docs, diagnostics: slices.Clone(p.diagnostics)}, variables: p.variables,
-		byName: map[string]*service{}, stores: map[string]*storageService{}, nameOwners: map[string]string{}, changed: changed, labelsError: labelsError, knowsImages: images != nil}
+		byName: map[string]*service{}, stores: map[string]*storageService{}, nameOwners: map[string]string{}, labelsError: labelsError, knowsImages: images != nil}
 	if p.spec != nil {
 		t.writeProject(images)
 	}
@@ -177,11 +160,6 @@ func (t *translator) writeProject(images map[string]image.Config) {
 	}
 	t.writeIngresses()
 	t.forgetUnusedSecrets()
-	for _, s := range t.services {
-		if s.lacksOptionalSetting {
-			t.withheld[s.Name] = t.tree.block("service", s.name)
-		}
-	}
 }
 
 // parseModel prints the tree, and validates the text as a node will.
