@@ -1,12 +1,12 @@
 package filecopy
 
 import (
-	"archive/tar"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"strings"
 	"testing"
 	"testing/iotest"
 
@@ -42,7 +42,8 @@ func TestAddShowsNoPartialFile(t *testing.T) {
 }
 
 func TestAddRemovesWhatACrashLeft(t *testing.T) {
-	dir := dirWith(t, tempFileNameFor("d")+"/ "+tempFileNameFor("f"))
+	temp := func(name string) string { return fmt.Sprintf("%s%.12x", tempPrefix, sha256.Sum256([]byte(name))) }
+	dir := dirWith(t, temp("d")+"/ "+temp("f"))
 	if err := Add(archive("d/ f"), rootOf(t, dir)); err != nil || list(dir, "") != "d/ f:f" {
 		t.Errorf("%s, %v", list(dir, ""), err)
 	}
@@ -50,14 +51,29 @@ func TestAddRemovesWhatACrashLeft(t *testing.T) {
 
 func TestAddReplacesNothing(t *testing.T) {
 	dir := t.TempDir()
-	root := rootOf(t, dir)
-	named := func(text string) error {
-		return createViaNamedTempFile(root, "f", &tar.Header{Name: "f", Mode: 0o600}, strings.NewReader(text))
-	}
-	testkit.Check(t, named("first"))
-	for i, err := range []error{named("second"), Add(archive("f"), root), Add(archive("f/"), root)} {
+	root, read := rootOf(t, dir), 0
+	appears := io.TeeReader(iotest.OneByteReader(archive("f")), watcher(func() { // after Add has looked, and while it reads the content
+		if read++; read == 513 {
+			testkit.Check(t, root.WriteFile("f", []byte("first"), 0o600))
+		}
+	}))
+	for i, err := range []error{Add(appears, root), Add(archive("f"), root), Add(archive("f/"), root)} {
 		if !errors.Is(err, fs.ErrExist) || list(dir, "") != "f:first" {
 			t.Errorf("%d: %s, %v", i, list(dir, ""), err)
 		}
+	}
+}
+
+func TestAddKeepsToItsDirectory(t *testing.T) {
+	dir, outside := t.TempDir(), t.TempDir()
+	testkit.Check(t, errors.Join(os.Symlink(outside, dir+"/link"), os.Mkdir(dir+"/d", 0o700)))
+	for _, entries := range []string{"link/f", "link/ link/f", "../f"} {
+		if err := Add(archive(entries), rootOf(t, dir)); err == nil || list(outside, "") != "" {
+			t.Errorf("%s: %s, %v", entries, list(outside, ""), err)
+		}
+	}
+	testkit.Check(t, Add(archive("d/ d/f"), rootOf(t, dir)))
+	if info, err := os.Stat(dir + "/d"); err != nil || info.Mode().Perm() != 0o700 {
+		t.Errorf("an existing directory was changed: %+v, %v", info, err)
 	}
 }

@@ -3,8 +3,10 @@ package filecopy
 import (
 	"cmp"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -15,6 +17,7 @@ import (
 )
 
 const (
+	tempPrefix    = ".isonomia-cp-"
 	maxBatchFiles = 128      // each may keep two descriptors open
 	maxBatchBytes = 64 << 20 // until the commit, the disk also holds the files that are replaced
 )
@@ -25,6 +28,8 @@ const (
 type batch struct {
 	top   *os.Root
 	shown string // the path of top in errors
+	// onlyAdds means that a program uses top: no name is replaced, and no unfinished file has a name, as far as the file system allows.
+	onlyAdds bool
 
 	files  []*stagedFile
 	bytes  int64
@@ -32,14 +37,15 @@ type batch struct {
 	placed map[string]string   // the paths of all committed files, by their lower-case forms
 }
 
-// stagedFile is a file, a link or a pipe that waits for its name.
+// stagedFile is a file of any kind that waits for its name.
 type stagedFile struct {
-	path       string // below the top directory
-	dir        *os.Root
-	temp       string   // the name in dir
-	open       *os.File // of a regular file
-	bytes      int64
-	isHardLink bool
+	path        string // below the top directory
+	dir         *os.Root
+	temp        string   // the name in dir
+	open        *os.File // of a regular file
+	bytes       int64
+	isHardLink  bool
+	isDirectory bool
 }
 
 func (s *stagedFile) tempPath() string { return filepath.Join(filepath.Dir(s.path), s.temp) }
@@ -62,8 +68,14 @@ func (b *batch) enter(dir string) (*os.Root, error) {
 
 // add lets create make a file in dir under a temporary name. Renaming that never writes through a symlink.
 func (b *batch) add(dir *os.Root, file string, create func(*stagedFile) error) error {
-	s := &stagedFile{path: file, dir: dir, temp: ".isonomia-cp-" + rand.Text()}
-	if old, err := dir.Lstat(filepath.Base(file)); err == nil && old.Mode().Type()&^os.ModeSymlink != 0 {
+	s := &stagedFile{path: file, dir: dir, temp: tempPrefix + rand.Text()}
+	if b.onlyAdds { // the same name each time, so that a second attempt removes what a crash has left
+		s.temp = fmt.Sprintf("%s%.12x", tempPrefix, sha256.Sum256([]byte(filepath.Base(file))))
+		_ = dir.Remove(s.temp)
+	}
+	if old, err := dir.Lstat(filepath.Base(file)); err == nil && b.onlyAdds {
+		return fs.ErrExist
+	} else if err == nil && old.Mode().Type()&^os.ModeSymlink != 0 {
 		return errors.New("a file cannot replace a directory or a device")
 	} else if err == nil && isMountPoint(dir, filepath.Base(file)) {
 		return errors.New("a copy cannot replace a file that is mounted by itself: edit it in the project and deploy, or write to it with a command in the service, such as tee")
@@ -89,7 +101,7 @@ func (b *batch) presentPath(file string) string {
 }
 
 func (b *batch) commitIfFull() error {
-	if len(b.files) < maxBatchFiles && len(b.dirs) < maxBatchFiles && b.bytes < maxBatchBytes {
+	if !b.onlyAdds && len(b.files) < maxBatchFiles && len(b.dirs) < maxBatchFiles && b.bytes < maxBatchBytes {
 		return nil
 	}
 	return b.commit()
@@ -108,7 +120,7 @@ func (b *batch) commit() error {
 		if err == nil {
 			err = errorWithFullPath(filepath.Join(b.shown, s.path), b.place(s))
 		}
-		if err != nil || s.isHardLink { // a rename onto another name of the same file leaves both
+		if err != nil || s.isHardLink || b.onlyAdds { // a rename onto another name of the same file leaves both
 			_ = s.dir.Remove(s.temp)
 		}
 	}
@@ -131,7 +143,11 @@ func (b *batch) place(s *stagedFile) error {
 		}
 	}
 	b.placed[folded] = s.path
-	err := s.dir.Rename(s.temp, name)
+	place := s.dir.Rename
+	if b.onlyAdds && !s.isDirectory { // a link fails if the name has appeared meanwhile, and a directory's rename replaces at most an empty one
+		place = s.dir.Link
+	}
+	err := place(s.temp, name)
 	if errors.Is(err, syscall.ENAMETOOLONG) || errors.Is(err, syscall.EILSEQ) || errors.Is(err, syscall.EINVAL) {
 		return cannotStore("its name", err)
 	}

@@ -1,5 +1,5 @@
-// Package filecopy implements the sender and the receiver of "isonomia cp": it packs a file or tree as tar, and unpacks it. It also unpacks the
-// exports of snapshots. Neither side trusts the other, or local symlinks: all access goes through an os.Root, and the receiver chooses the
+// Package filecopy implements the sender and the receiver of "isonomia cp": it packs a file or tree as tar, and unpacks it. It also packs the
+// imports of volumes, and unpacks the exports of snapshots. Neither side trusts the other, or local symlinks: all access goes through an os.Root, and the receiver chooses the
 // destination's name.
 package filecopy
 

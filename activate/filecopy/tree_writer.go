@@ -102,19 +102,30 @@ func (w *treeWriter) writeDirectory(dir string, h *tar.Header) error {
 	if err != nil {
 		return err
 	}
-	name := filepath.Base(dir)
-	if _, err := makeDirectory(parent, name, privateDirectoryMode); err != nil {
-		return err
-	}
 	attributes, err := xattr.OfHeader(h)
 	if err != nil {
 		return err
 	}
 	d := directory{isListed: true, mode: keptMode(h), time: h.ModTime, hasCopiedACLs: attributes.HasACL() || w.dirs[filepath.Dir(dir)].hasCopiedACLs}
-	w.dirs[dir] = d
-	return withOpenDirectory(parent, name, func(f *os.File) error {
-		return w.setMetadata(f, h, attributes, d.hasCopiedACLs, d.mode|privateDirectoryMode)
-	})
+	create := func(name string) error {
+		if _, err := makeDirectory(parent, name, privateDirectoryMode); err != nil {
+			return err
+		}
+		return withOpenDirectory(parent, name, func(f *os.File) error {
+			return w.setMetadata(f, h, attributes, d.hasCopiedACLs, d.mode|privateDirectoryMode)
+		})
+	}
+	if !w.batch.onlyAdds {
+		err = create(filepath.Base(dir))
+	} else if old, missing := parent.Lstat(filepath.Base(dir)); missing == nil && old.IsDir() {
+		d = directory{}
+	} else { // the program must never find it without its owner
+		err = w.batch.add(parent, dir, func(s *stagedFile) error { s.isDirectory = true; return create(s.temp) })
+	}
+	if err == nil {
+		w.dirs[dir] = d
+	}
+	return err
 }
 
 // makeDirectory creates a directory unless it exists.
@@ -135,11 +146,17 @@ func (w *treeWriter) writeFile(file string, h *tar.Header, content io.Reader) er
 		return err
 	}
 	return w.stage(file, func(s *stagedFile) (err error) {
-		if s.open, err = s.dir.OpenFile(s.temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, privateFileMode); err != nil {
-			return err
-		}
 		s.bytes = h.Size
-		if err := writeSparse(s.open, content, w.buffer); err != nil {
+		fill := func(f *os.File) error { return writeSparse(f, content, w.buffer) }
+		if w.batch.onlyAdds {
+			s.open, err = createComplete(s.dir, s.temp, fill)
+		}
+		if s.open == nil { // also if the file system has no unnamed files
+			if s.open, err = s.dir.OpenFile(s.temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, privateFileMode); err == nil {
+				err = fill(s.open)
+			}
+		}
+		if err != nil {
 			return err
 		}
 		_ = s.dir.Chtimes(s.temp, time.Time{}, h.ModTime) // the error is ignored, because not every file system can set times

@@ -84,6 +84,24 @@ func UnpackExport(r io.Reader, dir string, warn func(string)) error {
 	return cmp.Or(err, out.close())
 }
 
+// Add unpacks directories, files and symlinks into a directory that is in use. Each appears atomically and survives a power cut. An existing directory
+// stays as it is, and any other existing name is never replaced: the error is fs.ErrExist. As root, Add restores owners, but no set-id bits.
+func Add(r io.Reader, root *os.Root) error {
+	top, err := root.OpenRoot(".")
+	if err != nil {
+		return err
+	}
+	out := newTreeWriter(top, Place{owners: os.Geteuid() == 0}, func(string) {})
+	out.batch.onlyAdds = true
+	err = EachEntry(r, func(h *tar.Header, content io.Reader) error {
+		if h.Typeflag == tar.TypeLink || h.Typeflag == tar.TypeFifo {
+			return errorWithFullPath(h.Name, errSpecialFile)
+		}
+		return out.write(Contents, h, content)
+	})
+	return cmp.Or(err, out.close())
+}
+
 // unpacker chooses the destination by the archive's first entry.
 type unpacker struct {
 	parent *os.Root

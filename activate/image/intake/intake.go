@@ -12,9 +12,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"sync/atomic"
 
+	"github.com/isonomia-mesh/isonomia/activate/filecopy"
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 )
 
@@ -47,18 +49,31 @@ type Survey struct {
 	Room        int64  // the bytes that the source takes on disk, which is less than Bytes for sparse files
 	Fingerprint string // a hash that changes when any file or directory of the source changes
 
-	source             Source
-	isArchive, unowned bool
+	source  Source
+	top     fs.FileInfo // of the source's Path
+	unowned bool
+}
+
+type fileID struct{ device, inode uint64 }
+
+// inode holds the metadata that a tar header lacks. It is zero on systems that do not provide it.
+type inode struct {
+	file          fileID
+	changed, room int64
 }
 
 // Survey computes the size and fingerprint of the source from its files' metadata, without reading their contents.
 func (s Source) Survey(ctx context.Context) (Survey, error) {
-	v, sum, writers := Survey{source: s}, sha256.New(), openForWriting()
+	top, err := os.Stat(s.Path)
+	if err != nil {
+		return Survey{}, err
+	}
+	v, sum, writers := Survey{source: s, top: top}, sha256.New(), openForWriting()
 	allOwn, beyond := true, error(nil)
-	err := s.walk(ctx, func(e sourceEntry) error {
-		h := e.header
-		if program, open := writers[e.file]; open {
-			err := fmt.Errorf("%w: %s has %s open", ErrInUse, program, e.name)
+	err = v.walk(ctx, func(e filecopy.Entry) error {
+		h, node := e.Header, inodeOf(e.Info)
+		if program, open := writers[node.file]; open {
+			err := fmt.Errorf("%w: %s has %s open", ErrInUse, program, e.Info.Name())
 			if s.InUse == nil {
 				return err
 			}
@@ -70,12 +85,12 @@ func (s Source) Survey(ctx context.Context) (Survey, error) {
 		if max(h.Uid, h.Gid) >= volumes.IDs {
 			beyond = fmt.Errorf("%q belongs to %d:%d, and %w", h.Name, h.Uid, h.Gid, ErrOwner)
 		}
-		allOwn, v.isArchive = allOwn && h.Uid == os.Getuid(), e.dir == nil
-		v.Bytes, v.Room = v.Bytes+h.Size, v.Room+min(h.Size, e.room)
-		_, err := fmt.Fprintf(sum, "%q %q %v\n", h.Name, h.Linkname, []any{h.Typeflag, h.Mode, h.Uid, h.Gid, h.Size, h.ModTime.UnixNano(), e.changed})
+		allOwn = allOwn && h.Uid == os.Getuid()
+		v.Bytes, v.Room = v.Bytes+h.Size, v.Room+min(h.Size, node.room)
+		_, err := fmt.Fprintf(sum, "%q %q %v\n", h.Name, h.Linkname, []any{h.Typeflag, h.Mode, h.Uid, h.Gid, h.Size, h.ModTime.UnixNano(), node.changed})
 		return err
 	})
-	if v.unowned = !hasOwners || allOwn && (s.ForUser || beyond != nil); err == nil && !v.unowned && !v.isArchive {
+	if v.unowned = !hasOwners || allOwn && (s.ForUser || beyond != nil); err == nil && !v.unowned && top.IsDir() {
 		err = beyond
 	}
 	fmt.Fprint(sum, v.unowned)
@@ -83,17 +98,59 @@ func (s Source) Survey(ctx context.Context) (Survey, error) {
 	return v, err
 }
 
+// walk visits the files to import. An archive is one file.
+func (v Survey) walk(ctx context.Context, visit func(filecopy.Entry) error) error {
+	s := v.source
+	w := filecopy.Walker{Skip: func(name string, info fs.FileInfo) bool {
+		return info.Mode()&fs.ModeSocket != 0 || v.top.IsDir() && s.Skip != nil && name != "." && s.Skip(name, info.IsDir())
+	}, Visit: func(e filecopy.Entry) (err error) {
+		if e.Mode = modeOf(e.Header); e.Info.Mode()&fs.ModeDevice != 0 {
+			return fmt.Errorf("%q is a device, which cannot be imported: delete it, or import a tar archive without it", e.Name)
+		}
+		if err = ctx.Err(); err == nil && s.Admit != nil {
+			err = s.Admit(e.Header)
+		}
+		if err != nil {
+			return err
+		}
+		return visit(e)
+	}}
+	if v.top.Mode().IsRegular() {
+		return w.Walk(nil, "", v.top, v.top.Name())
+	} else if !v.top.IsDir() {
+		return errors.New("the source is neither a directory nor a file")
+	}
+	dir, err := os.OpenRoot(s.Path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	file := cmp.Or(s.Only, ".")
+	info, err := dir.Lstat(file)
+	if err == nil {
+		err = w.Walk(dir, file, info, cmp.Or(s.As, file))
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: %w", ErrInUse, err)
+	}
+	return err
+}
+
 // WriteTar writes the source as a tar archive. If a source directory has changed since Survey, the archive's end marker is left out.
 func (v Survey) WriteTar(ctx context.Context, w io.Writer) error {
-	if v.isArchive {
+	if !v.top.IsDir() {
 		return copyArchive(w, v.source.Path)
 	}
 	out := tar.NewWriter(w)
-	err := v.source.walk(ctx, func(e sourceEntry) error {
+	err := v.walk(ctx, func(e filecopy.Entry) error {
 		if v.unowned {
-			e.header.Uid, e.header.Gid = volumes.Unowned, volumes.Unowned
+			e.Uid, e.Gid = volumes.Unowned, volumes.Unowned
 		}
-		return e.writeToTar(out)
+		err := e.AddTo(out)
+		if errors.Is(err, filecopy.ErrFileChanged) {
+			return fmt.Errorf("%w: %s has changed", ErrInUse, e.Name)
+		}
+		return err
 	})
 	if err != nil {
 		return err

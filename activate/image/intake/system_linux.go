@@ -19,7 +19,7 @@ func modeOf(h *tar.Header) int64 { return h.Mode }
 func inodeOf(info fs.FileInfo) inode {
 	const blockSize = 512
 	st := info.Sys().(*syscall.Stat_t)
-	return inode{file: fileID{st.Dev, st.Ino}, changed: st.Ctim.Nano(), room: st.Blocks * blockSize, linked: st.Nlink > 1}
+	return inode{file: fileID{st.Dev, st.Ino}, changed: st.Ctim.Nano(), room: st.Blocks * blockSize}
 }
 
 // openForWriting maps each regular file that is open for writing to a process that has it open. This detects even an idle database, whose files do
