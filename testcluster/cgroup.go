@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -37,12 +38,12 @@ func hierarchies() ([]hierarchy, error) {
 	if err != nil {
 		return nil, err
 	}
-	mounts, err := os.ReadFile("/proc/thread-self/mountinfo")
+	mounts, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return nil, err
 	}
 	var usable []hierarchy
-	for _, h := range parseHierarchies(string(membership), string(mounts)) {
+	for _, h := range parseHierarchies(string(membership), mounts) {
 		if unusable := os.WriteFile(filepath.Join(h.own, "cgroup.procs"), nil, 0); !errors.Is(unusable, fs.ErrPermission) && !os.IsNotExist(unusable) {
 			usable = append(usable, h)
 		}
@@ -50,8 +51,8 @@ func hierarchies() ([]hierarchy, error) {
 	return usable, nil
 }
 
-// parseHierarchies combines /proc/self/cgroup and /proc/self/mountinfo.
-func parseHierarchies(membership, mounts string) []hierarchy {
+// parseHierarchies combines /proc/self/cgroup and the mount table.
+func parseHierarchies(membership string, mounts []*mountinfo.Info) []hierarchy {
 	paths := map[string]string{} // controllers, or "" for v2, to our path
 	for line := range strings.Lines(membership) {
 		if f := strings.SplitN(strings.TrimSpace(line), ":", 3); len(f) == 3 {
@@ -59,42 +60,17 @@ func parseHierarchies(membership, mounts string) []hierarchy {
 		}
 	}
 	var list []hierarchy
-	for line := range strings.Lines(mounts) {
-		h, root, ok := parseCgroupMount(line)
-		path, member := paths[h.Options]
-		if !ok || !member || (h.Type == "cgroup" && !wanted(h.Options)) {
-			continue
+	for _, m := range mounts {
+		h := hierarchy{Mount: m.Mountpoint, Type: m.FSType}
+		if h.Type == "cgroup" {
+			_, h.Options, _ = strings.Cut(m.VFSOptions, ",") // the first option is rw or ro
 		}
-		h.own = filepath.Join(h.Mount, strings.TrimPrefix(path, root))
-		list = append(list, h)
+		if path, member := paths[h.Options]; member && (h.Type == "cgroup2" || wanted(h.Options)) {
+			h.own = filepath.Join(h.Mount, strings.TrimPrefix(path, m.Root))
+			list = append(list, h)
+		}
 	}
 	return list
-}
-
-// parseCgroupMount reads one line of mountinfo:
-//
-//	36 35 98:0 ROOT MOUNTPOINT rw,noatime [master:1] - TYPE SOURCE rw,memory
-func parseCgroupMount(line string) (h hierarchy, root string, ok bool) {
-	before, after, found := strings.Cut(strings.TrimSpace(line), " - ")
-	left, right := strings.Fields(before), strings.Fields(after)
-	if !found || len(left) < 5 || len(right) < 3 {
-		return h, "", false
-	}
-	h.Mount, h.Type = left[4], right[0]
-	switch h.Type {
-	case "cgroup2":
-		return h, left[3], true
-	case "cgroup":
-		var controllers []string
-		for o := range strings.SplitSeq(right[2], ",") {
-			if o != "rw" && o != "ro" {
-				controllers = append(controllers, o)
-			}
-		}
-		h.Options = strings.Join(controllers, ",")
-		return h, left[3], true
-	}
-	return h, "", false
 }
 
 func wanted(controllers string) bool {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/moby/sys/mountinfo"
 )
 
 func FuzzParseStat(f *testing.F) {
@@ -65,8 +67,10 @@ func TestParseHierarchies(t *testing.T) {
 33 30 0:29 / /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct
 34 30 0:30 / /sys/fs/cgroup/devices rw - cgroup cgroup rw,devices
 `
+	table, err := mountinfo.GetMountsFromReader(strings.NewReader(mounts), nil)
+	succeeded(t, err)
 	var got []string
-	for _, h := range parseHierarchies(membership, mounts) {
+	for _, h := range parseHierarchies(membership, table) {
 		got = append(got, h.Type+" "+h.Options+" "+h.own)
 	}
 	want := []string{"cgroup2  /sys/fs/cgroup/unified/user", "cgroup memory /sys/fs/cgroup/memory/x", "cgroup cpu,cpuacct /sys/fs/cgroup/cpu,cpuacct"}

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/moby/sys/mountinfo"
+
 	"github.com/isonomia-mesh/isonomia/cli/child"
 	"github.com/isonomia-mesh/isonomia/cli/provision"
 	"github.com/isonomia-mesh/isonomia/internal/durable"
@@ -107,14 +109,13 @@ func reasonToKeepDataDir(dir string) string {
 	case exists(filepath.Join(dir, "recovery.key")):
 		return "the directory contains recovery.key, which decrypts your backups and must first be moved to a safe place"
 	}
-	mounts, err := os.ReadFile("/proc/self/mounts")
+	mounts, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return err.Error()
 	}
-	below := strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`).Replace(dir) + "/"
-	for line := range strings.Lines(string(mounts)) {
-		if fields := strings.Split(line, " "); len(fields) > 1 && strings.HasPrefix(fields[1], below) && !isMirrorMount(fields[1]) {
-			return "a file system is mounted at " + fields[1]
+	for _, m := range mounts {
+		if strings.HasPrefix(m.Mountpoint, dir+"/") && !isMirrorMount(m.Mountpoint) {
+			return "a file system is mounted at " + m.Mountpoint
 		}
 	}
 	return ""

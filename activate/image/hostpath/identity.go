@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unsafe"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/internal/durable"
@@ -172,26 +173,22 @@ func fileSystemsOf(path string) ([]fileSystem, error) {
 		_ = unix.Faccessat(fd, ".", unix.F_OK, 0)
 		unix.Close(fd)
 	}
-	table, err := os.ReadFile("/proc/self/mounts")
+	table, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return nil, err
 	}
-	all := mountsHolding(string(table), path)
+	all := mountsHolding(table, path)
 	for i := range all {
 		all[i].ID = lastingID(all[i])
 	}
 	return all, nil
 }
 
-var unescapeMountPoint = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-
 // mountsHolding returns the visible mounts of a mount table that hold a part of a path, sorted by mount point.
-func mountsHolding(table, path string) []fileSystem {
+func mountsHolding(table []*mountinfo.Info, path string) []fileSystem {
 	types := map[string]string{}
-	for line := range strings.Lines(table) {
-		if f := strings.Split(line, " "); len(f) > 2 {
-			types[unescapeMountPoint.Replace(f[1])] = f[2] // of two mounts at one point, the later one is visible
-		}
+	for _, m := range table {
+		types[m.Mountpoint] = m.FSType // of two mounts at one point, the later one is visible
 	}
 	top := path
 	for types[top] == "" && top != "/" {

@@ -3,11 +3,14 @@ package hostpath
 import (
 	"fmt"
 	"testing"
+
+	"github.com/moby/sys/mountinfo"
 )
 
 func TestMountsHolding(t *testing.T) {
 	t.Parallel()
-	const table = "/dev/sda / ext4 rw 0 0\nsystemd /mnt/my\\040disk autofs rw 0 0\n/dev/sdb /mnt/my\\040disk xfs rw 0 0\nnas:/ /srv/app/media nfs4 rw 0 0\n"
+	table := []*mountinfo.Info{{Mountpoint: "/", FSType: "ext4"}, {Mountpoint: "/mnt/my disk", FSType: "autofs"}, {Mountpoint: "/mnt/my disk", FSType: "xfs"},
+		{Mountpoint: "/srv/app/media", FSType: "nfs4"}}
 	for path, want := range map[string]string{
 		"/mnt/my disk/app": "[{/mnt/my disk xfs }]",
 		"/mnt/my disk":     "[{/mnt/my disk xfs }]",

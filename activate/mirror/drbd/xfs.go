@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -82,15 +83,13 @@ func (d Disk) mount(s deviceSlot) error {
 	return os.Chmod(state, 0o755)
 }
 
-var unescapeMountPoint = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-
 // mountPoints returns where the slot's device, or a directory on it, is mounted in this mount namespace.
 func (s deviceSlot) mountPoints() (points []string) {
 	number := s.deviceNumber()
-	table, _ := os.ReadFile("/proc/thread-self/mountinfo")
-	for line := range strings.Lines(string(table)) {
-		if field := strings.SplitN(line, " ", 6); len(field) == 6 && field[2] == number {
-			points = append(points, unescapeMountPoint.Replace(field[4]))
+	table, _ := mountinfo.GetMounts(nil)
+	for _, m := range table {
+		if fmt.Sprintf("%d:%d", m.Major, m.Minor) == number {
+			points = append(points, m.Mountpoint)
 		}
 	}
 	return points

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/moby/sys/mountinfo"
 )
 
 // KeeperPrefix begins the name of the group below which a keeper (a node's process supervisor) runs the services.
@@ -20,7 +22,7 @@ var Limits = []struct{ Controller, Name string }{{"cpu", "cores"}, {"memory", "m
 
 // Locate returns the cgroup directory of a process, given its pid or "self". controller selects a cgroup v1 hierarchy, and "" selects cgroup v2.
 func Locate(pid, controller string) (string, error) {
-	mounts, err := os.ReadFile("/proc/thread-self/mountinfo")
+	mounts, err := mountinfo.GetMounts(mountinfo.FSTypeFilter("cgroup", "cgroup2"))
 	if err != nil {
 		return "", err
 	}
@@ -28,30 +30,23 @@ func Locate(pid, controller string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	dir := findCgroupDirectory(string(mounts), string(own), controller)
+	dir := findCgroupDirectory(mounts, string(own), controller)
 	if dir == "" {
 		return "", fmt.Errorf("no %s is mounted on this machine", map[bool]string{false: "cgroup file system with the controller " + controller, true: "cgroup v2 file system"}[controller == ""])
 	}
 	return dir, nil
 }
 
-// findCgroupDirectory finds a process's cgroup directory from the contents of /proc/self/mountinfo and /proc/PID/cgroup. It returns "" if there is none.
-func findCgroupDirectory(mounts, own, controller string) string {
+// findCgroupDirectory finds a process's cgroup directory from the mount table and the contents of /proc/PID/cgroup. It returns "" if there is none.
+func findCgroupDirectory(mounts []*mountinfo.Info, own, controller string) string {
 	path := Member(own, controller)
 	if path == "" || strings.Contains(path, "..") {
 		return ""
 	}
-	for line := range strings.Lines(mounts) {
-		left, right, ok := strings.Cut(line, " - ")
-		f, how := strings.Fields(left), strings.Fields(right)
-		if !ok || len(f) < 5 || len(how) < 3 {
-			continue
-		}
-		if controller == "" && how[0] != "cgroup2" || controller != "" && (how[0] != "cgroup" || !slices.Contains(strings.Split(how[2], ","), controller)) {
-			continue
-		}
-		if rel, err := filepath.Rel(f[3], path); err == nil && filepath.IsLocal(rel) {
-			return filepath.Join(f[4], rel)
+	for _, m := range mounts {
+		isWanted := controller == "" && m.FSType == "cgroup2" || m.FSType == "cgroup" && slices.Contains(strings.Split(m.VFSOptions, ","), controller)
+		if rel, err := filepath.Rel(m.Root, path); isWanted && err == nil && filepath.IsLocal(rel) {
+			return filepath.Join(m.Mountpoint, rel)
 		}
 	}
 	return ""

@@ -1,18 +1,27 @@
 package cgroup
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/moby/sys/mountinfo"
+)
 
 func TestDirectory(t *testing.T) {
 	t.Parallel()
-	const mounts = "30 23 0:26 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu,cpuacct\n" +
-		"31 23 0:27 /a /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n" +
-		"41 31 0:38 / /sys/fs/cgroup/unified rw,relatime shared:9 - cgroup2 cgroup2 rw\n"
-	const inner = "41 31 0:38 /docker/x /sys/fs/cgroup rw,relatime - cgroup2 cgroup2 rw\n"
-	for _, c := range []struct{ mounts, own, controller, want string }{
+	mounts := []*mountinfo.Info{
+		{Root: "/", Mountpoint: "/sys/fs/cgroup/cpu", FSType: "cgroup", VFSOptions: "rw,cpu,cpuacct"},
+		{Root: "/a", Mountpoint: "/sys/fs/cgroup/memory", FSType: "cgroup", VFSOptions: "rw,memory"},
+		{Root: "/", Mountpoint: "/sys/fs/cgroup/unified", FSType: "cgroup2", VFSOptions: "rw"},
+	}
+	inner := []*mountinfo.Info{{Root: "/docker/x", Mountpoint: "/sys/fs/cgroup", FSType: "cgroup2", VFSOptions: "rw"}}
+	for _, c := range []struct {
+		mounts                []*mountinfo.Info
+		own, controller, want string
+	}{
 		{mounts, "4:memory:/a\n0::/\n", "", "/sys/fs/cgroup/unified"},
 		{mounts, "0::/system.slice/isonomia.service\n", "", "/sys/fs/cgroup/unified/system.slice/isonomia.service"},
 		{mounts, "4:memory:/a\n", "", ""},
-		{"", "0::/\n", "", ""},
+		{nil, "0::/\n", "", ""},
 		{inner, "0::/docker/x/y\n", "", "/sys/fs/cgroup/y"},
 		{inner, "0::/elsewhere\n", "", ""},
 		{mounts, "0::/../..\n", "", ""},
@@ -29,7 +38,9 @@ func TestDirectory(t *testing.T) {
 
 // FuzzDirectory: what the kernel writes there may name paths that a container has chosen.
 func FuzzDirectory(f *testing.F) {
-	f.Add("41 31 0:38 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n", "0::/a\n", "")
-	f.Add("30 23 0:26 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n", "2:cpu:/a\n", "cpu")
-	f.Fuzz(func(_ *testing.T, mounts, own, controller string) { findCgroupDirectory(mounts, own, controller) })
+	f.Add("/", "cgroup2", "0::/a\n", "")
+	f.Add("/", "cgroup", "2:cpu:/a\n", "cpu")
+	f.Fuzz(func(_ *testing.T, root, fsType, own, controller string) {
+		findCgroupDirectory([]*mountinfo.Info{{Root: root, Mountpoint: "/sys/fs/cgroup", FSType: fsType, VFSOptions: "rw,cpu"}}, own, controller)
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -61,7 +62,7 @@ func changeRoot(spec Spec) error {
 }
 
 func assembleRootDir(dir string) error {
-	table, err := os.ReadFile("/proc/self/mounts")
+	table, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return err
 	}
@@ -71,24 +72,16 @@ func assembleRootDir(dir string) error {
 	if err := cmp.Or(os.Mkdir(newRootDir, 0o755), mount(newRootDir, newRootDir, "", unix.MS_BIND, "")); err != nil {
 		return err
 	}
-	m := hostOverlay{types: fsTypesByMountPoint(string(table))}
+	m := hostOverlay{types: map[string]string{}}
+	for _, mounted := range table {
+		m.types[mounted.Mountpoint] = mounted.FSType
+	}
 	m.exposeDirEntries("/")
 	if programs, _ := os.ReadDir(newRootDir + "/usr"); len(programs) == 0 {
 		return errors.Join(errors.New("the machine's programs cannot be mounted into the sandbox with overlayfs"), m.failed)
 	}
 	return cmp.Or(makeDevices(), mount("proc", newRootDir+"/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""),
 		mount("/sys", newRootDir+"/sys", "", unix.MS_BIND|unix.MS_REC, ""), remountReadOnly(newRootDir+"/sys")) // the cgroup mounts below /sys stay writable, so that limits can be set
-}
-
-func fsTypesByMountPoint(table string) map[string]string {
-	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-	types := map[string]string{}
-	for line := range strings.Lines(table) {
-		if f := strings.Split(line, " "); len(f) > 2 {
-			types[unescape.Replace(f[1])] = f[2]
-		}
-	}
-	return types
 }
 
 // hostOverlay makes the host's files visible in the sandbox's root directory. Files that it cannot mount are left out.
