@@ -26,7 +26,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
-	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
@@ -307,14 +306,8 @@ func (n *Node) openRaft(context.Context) error {
 			status := n.mesh.Status(id)
 			return status == mesh.StatusAlive || status == mesh.StatusSuspect
 		},
-		RouteToProxy: func(ctx context.Context, host string, number, to int) bool {
-			return n.agent.RouteSharedToProxy(ctx, host, number, to)
-		},
-		RouteFormer: func(ctx context.Context, host string, port diff.FormerPort, to int) bool {
-			return n.agent.RouteFormer(ctx, host, port, to)
-		},
-		Route: func(ctx context.Context, host string, number, to int) bool {
-			return n.agent.RouteShared(ctx, host, number, to)
+		Route: func(ctx context.Context, host string, number, to int, publish state.Publication) error {
+			return n.agent.RouteToProxy(ctx, host, number, to, publish)
 		},
 		Dial: func(ctx context.Context, id string) (net.Conn, error) { return n.mesh.Dial(ctx, id, mesh.ProtoProxy) }})
 	n.content, err = content.Open(content.Config{Node: n.id.ID, Dir: n.dir.packages(), Objects: n.store, Replica: n.fsm, Peers: n.peers, Probe: n.mesh.Probe, Asker: access.Node,

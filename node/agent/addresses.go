@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -147,39 +146,21 @@ func goneElsewhere(s *state.State, node string, port int) bool {
 	return ok && isGone(former.Reservation)
 }
 
-// RouteShared has the keeper hold a shared port, with the local port to as its last target, and reports whether it does. A to of 0
-// removes that target.
-func (a *Agent) RouteShared(ctx context.Context, host string, number, to int) (held bool) {
+// RouteToProxy has the keeper hold a shared or former port, with the proxy's socket to as its last target. A to of 0 removes that target.
+func (a *Agent) RouteToProxy(ctx context.Context, host string, number, to int, publish state.Publication) error {
 	defer a.wake()
-	return a.addresses.route(ctx, number, relayed{host: host, port: to}) == nil && to != 0
-}
-
-// RouteSharedToProxy is RouteShared for a port that the keeper holds for the proxy.
-func (a *Agent) RouteSharedToProxy(ctx context.Context, host string, number, to int) (held bool) {
-	defer a.wake()
-	return a.addresses.route(ctx, number, relayed{host: host, port: to, proxy: true}) == nil && to != 0
-}
-
-// RouteFormer is RouteSharedToProxy for a former port.
-func (a *Agent) RouteFormer(ctx context.Context, host string, port diff.FormerPort, to int) (held bool) {
-	defer a.wake()
-	return a.addresses.route(ctx, port.Number, relayed{host: host, port: to, proxy: true, publish: port.Publish}) == nil
+	return a.addresses.route(ctx, number, relayed{host: host, port: to, publish: publish})
 }
 
 // relayed is where the clients of a shared or former port go if no instance on this node takes them.
 type relayed struct {
 	host    string
 	port    int
-	proxy   bool // the socket is the keeper's, not the agent's
 	publish state.Publication
 }
 
 func (a *addresses) relayTarget(r relayed) keeper.Target {
-	pid := os.Getpid()
-	if r.proxy {
-		pid = a.keeper.PID()
-	}
-	return keeper.Target{ID: keeper.ProcessTarget(pid), Port: r.port, Publish: r.publish}
+	return keeper.Target{ID: keeper.ProcessTarget(a.keeper.PID()), Port: r.port, Publish: r.publish} // the keeper holds the proxy's sockets
 }
 
 func (a *addresses) route(ctx context.Context, number int, relay relayed) error {
@@ -200,9 +181,7 @@ func (a *addresses) route(ctx context.Context, number int, relay relayed) error 
 		delete(a.set, number)
 	}
 	w := keeper.Address{Host: relay.host, Port: number, Targets: slices.Clone(a.set[number].Targets)}
-	w.Targets = slices.DeleteFunc(w.Targets, func(t keeper.Target) bool {
-		return t.ID == keeper.ProcessTarget(os.Getpid()) || t.ID == keeper.ProcessTarget(a.keeper.PID())
-	})
+	w.Targets = slices.DeleteFunc(w.Targets, func(t keeper.Target) bool { return t.ID == keeper.ProcessTarget(a.keeper.PID()) })
 	if relay.port != 0 {
 		w.Targets = append(w.Targets, a.relayTarget(relay))
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
-	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 const (
@@ -27,7 +26,7 @@ type proxyState struct {
 
 	mu       sync.Mutex // guards the fields below
 	table    routing.Table
-	followed bool // table came from Follow, and not from buildFallbackRoutingTable
+	followed bool // Follow has been called
 	sockets  map[routing.Target]netip.AddrPort
 	agent    string // the HOST:PORT at which the proxy reaches the relay
 }
@@ -51,8 +50,7 @@ func (r *Relay) Complete(t routing.Table) routing.Table {
 // Outdated returns a channel that is signalled when Complete would return different peer data than the last table has.
 func (r *Relay) Outdated() <-chan struct{} { return r.proxy.outdated }
 
-// Follow makes the relay use the proxy's routing table, and send the connections of shared ports to the given proxy sockets. The agent itself serves
-// a shared port that has no such socket.
+// Follow makes the relay use the proxy's routing table, and send the connections of shared ports to the given proxy sockets.
 func (r *Relay) Follow(t routing.Table, sockets map[routing.Target]netip.AddrPort) {
 	r.proxy.mu.Lock()
 	defer r.proxy.mu.Unlock()
@@ -67,16 +65,6 @@ func (r *Relay) proxySockets() map[routing.Target]netip.AddrPort {
 	r.proxy.mu.Lock()
 	defer r.proxy.mu.Unlock()
 	return r.proxy.sockets
-}
-
-// buildFallbackRoutingTable builds the routing table from State, until Follow is first called.
-func (r *Relay) buildFallbackRoutingTable(s *state.State, needed bool) {
-	r.proxy.mu.Lock()
-	defer r.proxy.mu.Unlock()
-	if !r.proxy.followed && (needed || len(r.proxy.table.Routes) > 0) {
-		r.proxy.table = routing.Build(s, routing.Local{Node: r.cfg.Node}, r.proxy.table)
-		r.engine.SetTable(r.proxy.table)
-	}
 }
 
 // serveLocalProxyConns accepts the connections that the local proxy sends through the mesh, and watches the peers' addresses for changes, until ctx ends.

@@ -2,9 +2,9 @@
 // and opens the shared ports of services that run on other nodes.
 //
 // A shared port accepts connections on every node. On a node with an instance, the instance has the port. On every other node
-// the keeper's address leads to the proxy, or, if there is none, to a listener of the agent. State alone determines which nodes listen.
+// the keeper's address leads to the proxy. State alone determines which nodes listen.
 //
-// A published port is relayed in the same way on the nodes that its service has left (plan.FormerPort), but only by the proxy.
+// A published port is relayed in the same way on the nodes that its service has left (plan.FormerPort).
 package relay
 
 import (
@@ -13,9 +13,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
-	"strconv"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,7 +24,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/memo"
-	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
@@ -38,7 +38,7 @@ const (
 	firstRetry     = time.Second
 	lastRetry      = time.Minute
 	limitEvents    = time.Minute     // at most one event about refused connections in this time
-	lastArrivals   = 5 * time.Second // for handshakes that began before the keeper routed a port elsewhere
+	socketTimeout  = 5 * time.Second // how long the proxy may lack its socket for a port before that is a problem
 	dialPatience   = 5 * time.Second
 )
 
@@ -55,21 +55,15 @@ type Config struct {
 	Dial    func(ctx context.Context, node string) (net.Conn, error) // opens a stream to another node's relay
 	// Known returns the State to go by, which after a restart without a quorum is newer than Replica's. Optional.
 	Known func() *state.State
-	// Route has the keeper hold a shared port and route it to the local port to, and reports whether it does. A to of 0
-	// ends the routing. Optional: without it the relay binds the shared port itself.
-	Route func(ctx context.Context, host string, number, to int) (held bool)
+	// Route has the keeper hold a shared or former port, and route it to the proxy's socket with the number to. A to of 0 ends the routing.
+	Route func(ctx context.Context, host string, number, to int, publish state.Publication) error
 	Emit  func(api.Event)
 	Log   *slog.Logger
 
-	// The rest is for an agent with a proxy, which also calls Complete and Follow.
 	ProxyDir  string
 	Key       ed25519.PrivateKey         // this node's
 	Addresses func(node string) []string // where another node's mesh listens
 	Alive     func(node string) bool     // whether gossip hears of a node
-	// RouteToProxy is like Route, for a port that the keeper holds for the proxy.
-	RouteToProxy func(ctx context.Context, host string, number, to int) (held bool)
-	// RouteFormer is like RouteToProxy, for a former port.
-	RouteFormer func(ctx context.Context, host string, port diff.FormerPort, to int) (held bool)
 }
 
 // Relay serves this node's side of all shared ports.
@@ -92,29 +86,19 @@ type Relay struct {
 
 // port is one shared or former port that this node answers for another.
 type port struct {
-	r       state.Reservation
-	publish state.Publication // of a former port
-	host    string
-	socket  netip.AddrPort // the proxy's for this port, if it has one
-	behind  bool           // the keeper's address leads to l, or to socket if l is nil
-	l       *listener
-	problem string // why the number cannot be had
-	wait    time.Duration
-	retry   time.Time
+	r        state.Reservation
+	publish  state.Publication // of a former port
+	host     string
+	socket   netip.AddrPort // the proxy's for this port, if it has one
+	since    time.Time      // when the port was first wanted with this socket
+	answered bool           // the keeper's address leads to socket
+	problem  string         // why the number cannot be had
+	wait     time.Duration
+	retry    time.Time
 }
 
-func (p *port) answered() bool { return p.behind || p.l != nil }
-
-// listener has freed its port when any call of Close returns.
-type listener struct {
-	*net.TCPListener
-	closing sync.Once
-}
-
-func (l *listener) Close() error {
-	l.closing.Do(func() { unixnet.Release(l.TCPListener) })
-	return nil
-}
+// isPending reports whether it is not known yet if the port can be answered.
+func (p *port) isPending() bool { return !p.answered && p.problem == "" }
 
 func targetOf(r state.Reservation) routing.Target {
 	return routing.Target{System: r.System, Service: r.Service, Port: r.Name}
@@ -126,9 +110,6 @@ func New(cfg Config) *Relay { return newRelay(cfg, maxConnections) }
 func newRelay(cfg Config, connections int) *Relay {
 	if cfg.Known == nil {
 		cfg.Known = func() *state.State { return cfg.Replica.State() }
-	}
-	if cfg.Route == nil {
-		cfg.Route = func(context.Context, string, int, int) bool { return false }
 	}
 	r := &Relay{cfg: cfg, ports: map[string]*port{}, arranged: make(chan struct{}), proxy: proxyState{changed: make(chan struct{}, 1), outdated: make(chan struct{}, 1)}}
 	engine := forward.Config{Mesh: r.dialRemoteInstance, Dir: cfg.ProxyDir, MaxConnections: connections, AtLimit: r.reportLimit, Log: cfg.Log}
@@ -148,7 +129,7 @@ func (r *Relay) Run(ctx context.Context, streams net.Listener) error {
 	defer r.engine.Close()
 	if r.cfg.Key != nil {
 		server.Go(func() { r.serveLocalProxyConns(ctx) })
-		if len(forward.SharedTargets(r.cfg.Known())) > 0 { // their clients should not come to the agent meanwhile
+		if len(forward.SharedTargets(r.cfg.Known())) > 0 { // the keeper's addresses still lead to the proxy
 			wait.For(ctx, firstTableWait, r.proxy.changed)
 		}
 	}
@@ -158,14 +139,7 @@ func (r *Relay) Run(ctx context.Context, streams net.Listener) error {
 		wait.Rest(ctx, began)
 		wait.Until(ctx, again, changed, r.proxy.changed)
 	}
-	r.mu.Lock()
-	for key, p := range r.ports {
-		if p.l != nil { // the proxy's ports outlast the agent
-			r.drop(key)
-		}
-	}
-	r.mu.Unlock()
-	server.Wait()
+	server.Wait() // the ports outlast the agent
 	r.conns.Wait()
 	return nil
 }
@@ -198,10 +172,9 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 	s := r.cfg.Known() // under the lock: never older than the State that Release was called for
 	shared := r.shared.Get(s.Reservations, sharedPorts)
 	wanted, host, sockets := wantedPorts(s, r.cfg.Node, shared), s.ListenHost(r.cfg.Node), r.proxySockets()
-	r.buildFallbackRoutingTable(s, len(shared) > 0)
 	published := map[string]state.Publication{}
 	for _, p := range diff.FormerPorts(s, r.cfg.Node) {
-		if r.cfg.RouteFormer != nil && sockets[targetOf(p.Reservation)].IsValid() && reconcile.Relays(s, r.cfg.Node, p.Reservation) {
+		if sockets[targetOf(p.Reservation)].IsValid() && reconcile.Relays(s, r.cfg.Node, p.Reservation) {
 			wanted[p.Key()] = p.Reservation
 			published[p.Key()] = p.Publish
 		}
@@ -212,19 +185,19 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 			r.drop(key)
 		} else if socket != have.socket {
 			r.drop(key)
-			r.ports[key] = &port{r: want, publish: published[key], host: host, socket: socket, problem: have.problem} // which has been reported
+			r.ports[key] = &port{r: want, publish: published[key], host: host, socket: socket, since: time.Now(), problem: have.problem} // which has been reported
 		}
 	}
 	for key, want := range wanted {
 		have := r.ports[key]
 		if have == nil {
-			have = &port{r: want, publish: published[key], host: host, socket: sockets[targetOf(want)]}
+			have = &port{r: want, publish: published[key], host: host, socket: sockets[targetOf(want)], since: time.Now()}
 			r.ports[key] = have
 		}
-		if !have.answered() && !time.Now().Before(have.retry) {
+		if !have.answered && !time.Now().Before(have.retry) {
 			r.open(ctx, have)
 		}
-		if !have.answered() && (again.IsZero() || have.retry.Before(again)) {
+		if !have.answered && (again.IsZero() || have.retry.Before(again)) {
 			again = have.retry
 		}
 	}
@@ -233,9 +206,15 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 	return again
 }
 
-// open tries to listen. Repeated failures are one event.
+// open has the keeper's address lead to the proxy. That address holds the clients while neither the proxy nor an instance takes them.
+// Repeated failures are one event.
 func (r *Relay) open(ctx context.Context, p *port) {
-	l, err := r.listen(ctx, p)
+	err := errors.New("the proxy process has no socket for it; see isonomia status")
+	if p.socket.IsValid() {
+		err = r.cfg.Route(ctx, p.host, p.r.Number, int(p.socket.Port()), p.publish)
+	} else if p.retry = p.since.Add(socketTimeout); time.Now().Before(p.retry) {
+		return
+	}
 	if err != nil {
 		p.wait = min(max(2*p.wait, firstRetry), lastRetry)
 		p.retry = time.Now().Add(p.wait)
@@ -248,36 +227,7 @@ func (r *Relay) open(ctx context.Context, p *port) {
 	if p.problem != "" {
 		r.emit(p.r, "answered here again")
 	}
-	if p.problem, p.wait = "", 0; l != nil {
-		p.l = &listener{TCPListener: l.(*net.TCPListener)}
-		r.conns.Go(func() { r.engine.ServeShared(ctx, p.l, targetOf(p.r)) })
-	}
-}
-
-// listen listens behind the keeper's address, which holds the clients while neither the relay nor an instance takes them.
-// If the keeper cannot have the port, listen tries to bind it. It returns nil if the proxy listens instead.
-func (r *Relay) listen(ctx context.Context, p *port) (net.Listener, error) {
-	if p.r.Scope == state.PortFixed { // only the keeper can limit a former port to where it is published
-		p.behind = r.cfg.RouteFormer(ctx, p.host, diff.FormerPort{Reservation: p.r, Publish: p.publish}, int(p.socket.Port()))
-		if !p.behind {
-			return nil, errors.New("the keeper process cannot open the port")
-		}
-		return nil, nil
-	}
-	if p.behind = p.socket.IsValid() && r.cfg.RouteToProxy(ctx, p.host, p.r.Number, int(p.socket.Port())); p.behind {
-		return nil, nil
-	}
-	var plain net.ListenConfig
-	plain.SetMultipathTCP(false) // the kernel cannot steer connections to such a socket
-	l, err := plain.Listen(ctx, "tcp", net.JoinHostPort(p.host, "0"))
-	if err != nil {
-		return nil, err
-	}
-	if p.behind = r.cfg.Route(ctx, p.host, p.r.Number, l.Addr().(*net.TCPAddr).Port); p.behind {
-		return l, nil
-	}
-	_ = l.Close()
-	return plain.Listen(ctx, "tcp", net.JoinHostPort(p.host, strconv.Itoa(p.r.Number)))
+	p.answered, p.problem, p.wait = true, "", 0
 }
 
 // describeBind finds out which process has the number.
@@ -292,19 +242,14 @@ func (r *Relay) emit(of state.Reservation, message string) {
 	r.cfg.Emit(api.Event{Kind: "shared-port", System: of.System, Service: of.Service, Message: fmt.Sprintf("%s port %d (%s) is %s", of.Scope, of.Number, of.Name, message)})
 }
 
-// drop stops listening. When it returns the number is free, or the keeper's. Open connections go on.
+// drop stops answering a port. When it returns the number is free, or the keeper's. Open connections go on.
 func (r *Relay) drop(key string) {
 	p := r.ports[key]
 	delete(r.ports, key)
-	if p.behind {
+	if p.answered {
 		ctx, cancel := context.WithTimeout(context.Background(), dialPatience)
 		defer cancel()
-		r.cfg.Route(ctx, p.host, p.r.Number, 0)
-		if p.l != nil {
-			_ = p.l.SetDeadline(time.Now().Add(lastArrivals)) // then the engine closes it
-		}
-	} else if p.l != nil {
-		_ = p.l.Close()
+		_ = r.cfg.Route(ctx, p.host, p.r.Number, 0, "") // after a failure, the agent's next pass over the addresses removes the target
 	}
 }
 
@@ -315,7 +260,7 @@ func (r *Relay) Release(inst state.InstanceSpec) {
 	defer r.mu.Unlock()
 	for key, p := range r.ports {
 		for _, number := range inst.Spec.Ports {
-			if p.r.Number == number && !(p.behind && inst.Spec.Floating) {
+			if p.r.Number == number && !(p.answered && inst.Spec.Floating) {
 				r.drop(key)
 				break
 			}
@@ -336,11 +281,11 @@ func (r *Relay) reportLimit(target routing.Target) {
 }
 
 // Unanswered returns the shared ports that this node should answer and cannot, by reservation key, with the reason.
-// It first waits until the ports match a State of at least that log index, or until ctx ends.
+// It first waits until the ports match a State of at least that log index and all have been tried, or until ctx ends.
 func (r *Relay) Unanswered(ctx context.Context, index uint64) map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for r.index < index && ctx.Err() == nil {
+	for (r.index < index || slices.ContainsFunc(slices.Collect(maps.Values(r.ports)), (*port).isPending)) && ctx.Err() == nil {
 		arranged := r.arranged
 		r.mu.Unlock()
 		wait.Until(ctx, time.Time{}, arranged)

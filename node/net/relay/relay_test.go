@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,11 +17,11 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/net/routing"
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
-	"github.com/isonomia-mesh/isonomia/internal/net/unixnet"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -121,41 +120,30 @@ func TestLineIsBounded(t *testing.T) {
 	}
 }
 
-// When Release returns, the number is free, and not only soon: also while other goroutines start processes, which have
-// copies of all descriptors until their exec.
-func TestRelease(t *testing.T) {
+func TestReleaseEndsTheRouting(t *testing.T) {
 	t.Parallel()
-	forks, stop := context.WithCancel(t.Context())
-	var forking sync.WaitGroup
-	defer forking.Wait()
-	defer stop()
-	forking.Go(func() {
-		for forks.Err() == nil {
-			if err := exec.Command("true").Run(); err != nil {
-				t.Error(err)
-				return
-			}
-		}
-	})
-	r := New(Config{Log: slog.New(slog.DiscardHandler)})
-	host := loopback()
-	for range 200 {
-		p := &port{r: state.Reservation{System: "default", Service: "web", Name: "http", Number: 3000}, host: host}
-		if r.open(t.Context(), p); p.l == nil {
-			t.Fatal("the port cannot be had")
-		}
-		r.ports = map[string]*port{"web": p, "other": {r: state.Reservation{Number: 3001}}}
-		r.Release(state.InstanceSpec{Spec: state.Spec{Ports: map[string]int{"http": 3000}}})
-		l, err := net.Listen("tcp", net.JoinHostPort(host, "3000"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		unixnet.Release(l)
-		if len(r.ports) != 1 {
-			t.Fatal("another port went, too")
-		}
+	var routed []int
+	r := New(Config{Node: "a", Replica: replica{sharedState(inst("b", state.Active, false))}, Log: slog.New(slog.DiscardHandler),
+		Route: func(_ context.Context, _ string, number, to int, _ state.Publication) error {
+			routed = append(routed, number, to)
+			return nil
+		}})
+	r.Follow(routing.Table{}, proxySockets)
+	r.arrange(t.Context())
+	r.Release(state.InstanceSpec{Spec: state.Spec{Ports: map[string]int{"http": 3001}}})
+	r.Release(state.InstanceSpec{Spec: state.Spec{Ports: map[string]int{"http": 3000}, Floating: true}})
+	kept := len(r.ports)
+	if r.Release(state.InstanceSpec{Spec: state.Spec{Ports: map[string]int{"http": 3000}}}); kept != 1 || !slices.Equal(routed, []int{3000, 1, 3000, 0}) {
+		t.Errorf("%d ports were kept, and the keeper was told %v", kept, routed)
 	}
 }
+
+var (
+	web          = routing.Target{System: "default", Service: "web", Port: "http"}
+	proxySockets = map[routing.Target]netip.AddrPort{web: netip.MustParseAddrPort("127.0.0.1:1")} // nothing connects to it
+)
+
+func routeAnything(context.Context, string, int, int, state.Publication) error { return nil }
 
 // replica is a State that does not change.
 type replica struct{ s *state.State }
@@ -185,6 +173,7 @@ type world struct {
 	t        *testing.T
 	hosts    map[string]string
 	replicas map[string]*changing
+	relays   map[string]*Relay
 	streams  map[string]net.Listener
 	addr     string     // of the shared port on a
 	ends     chan error // how the instance's connections ended
@@ -226,7 +215,8 @@ func listen(t *testing.T, addr string) net.Listener {
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{t: t, hosts: map[string]string{}, replicas: map[string]*changing{}, streams: map[string]net.Listener{}, ends: make(chan error, 100)}
+	w := &world{t: t, hosts: map[string]string{}, replicas: map[string]*changing{}, relays: map[string]*Relay{},
+		streams: map[string]net.Listener{}, ends: make(chan error, 100)}
 	for id, other := range map[string]string{"a": "b", "b": "a"} {
 		w.hosts[id], w.replicas[id], w.streams[id] = loopback(), &changing{changed: make(chan struct{}, 1)}, from{listen(t, "127.0.0.1:0"), other}
 	}
@@ -257,6 +247,9 @@ func (w *world) set(s *state.State) {
 		default:
 		}
 	}
+	for id, r := range w.relays {
+		r.Follow(routing.Build(s, routing.Local{Node: id}, r.lastRoutingTable()), proxySockets)
+	}
 }
 
 func (w *world) dial(ctx context.Context, id string) (net.Conn, error) {
@@ -284,15 +277,19 @@ func (w *world) blip() {
 	}
 }
 
-func (w *world) start(id string, adjust ...func(*Config)) *Relay {
-	cfg := Config{Node: id, Replica: w.replicas[id], Emit: func(api.Event) {}, Log: slog.New(slog.DiscardHandler), Dial: w.dial}
-	for _, f := range adjust {
-		f(&cfg)
-	}
+// start runs a node's relay. That of a also stands in for the proxy, whose connections it would get if TCP were blocked.
+func (w *world) start(id string) *Relay {
+	cfg := Config{Node: id, Replica: w.replicas[id], Route: routeAnything, Emit: func(api.Event) {}, Log: slog.New(slog.DiscardHandler), Dial: w.dial}
 	r := newRelay(cfg, cmp.Or(w.limit, maxConnections))
+	w.relays[id] = r
+	r.Follow(routing.Build(cfg.Replica.State(), routing.Local{Node: id}, routing.Table{}), proxySockets)
 	var ended sync.WaitGroup
 	w.t.Cleanup(ended.Wait)
 	ended.Go(func() { _ = r.Run(w.t.Context(), w.streams[id]) })
+	if id == "a" {
+		l := listen(w.t, w.addr)
+		ended.Go(func() { r.engine.ServeShared(w.t.Context(), l, web) })
+	}
 	return r
 }
 
@@ -398,13 +395,12 @@ func TestNewConnectionsAvoidASilentNode(t *testing.T) {
 
 func TestPortsOpenFromTheJournal(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	kept := w.replicas["a"].State()
-	w.set(&state.State{})
-	for _, id := range []string{"a", "b"} {
-		w.start(id, func(c *Config) { c.Known = func() *state.State { return kept } })
+	kept := sharedState(inst("b", state.Active, false))
+	r := New(Config{Node: "a", Replica: replica{&state.State{}}, Known: func() *state.State { return kept }, Route: routeAnything, Log: slog.New(slog.DiscardHandler)})
+	r.Follow(routing.Table{}, proxySockets)
+	if r.arrange(t.Context()); len(r.ports) != 1 || len(r.Unanswered(t.Context(), 0)) > 0 {
+		t.Errorf("ports: %v", r.ports)
 	}
-	awaitTalk(t, w.addr).Close()
 }
 
 // talk says a word to the service and returns the connection once the word has come back.
@@ -438,43 +434,45 @@ func awaitTalk(t *testing.T, addr string) net.Conn {
 	return nil
 }
 
-func TestUnansweredWaitsForTheIndex(t *testing.T) {
-	t.Parallel()
-	s := sharedState(inst("b", state.Active, false))
-	s.Index = 7
-	s.Nodes = s.Nodes.Set("a", state.Node{ID: "a", Host: loopback()})
-	stranger, err := net.Listen("tcp", net.JoinHostPort(s.Nodes.At("a").Host, "3000"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stranger.Close()
-	r := New(Config{Node: "a", Replica: replica{s}, Emit: func(api.Event) {}, Log: slog.New(slog.DiscardHandler)})
-	ended, end := context.WithCancel(t.Context())
-	end()
-	if got := r.Unanswered(ended, 7); len(got) != 0 {
-		t.Fatalf("before any port was tried: %v", got)
-	}
-	var loop sync.WaitGroup
-	defer loop.Wait()
-	loop.Go(func() { r.arrange(t.Context()) })
-	if got := r.Unanswered(t.Context(), 7); len(got) != 1 {
-		t.Fatalf("got %v, want the port that the stranger has", got)
-	}
-}
-
-func TestTakenPortIsOneEventWhenTheProxyArrives(t *testing.T) {
+func TestUnansweredWaitsForTheIndexAndTheProxy(t *testing.T) {
 	t.Parallel()
 	s, host := sharedState(inst("b", state.Active, false)), loopback()
-	s.Nodes = s.Nodes.Set("a", state.Node{ID: "a", Host: host})
+	s.Index, s.Nodes = 7, s.Nodes.Set("a", state.Node{ID: "a", Host: host})
 	listen(t, net.JoinHostPort(host, "3000"))
 	var events []string
 	r := New(Config{Node: "a", Replica: replica{s}, Emit: func(e api.Event) { events = append(events, e.Message) }, Log: slog.New(slog.DiscardHandler),
-		RouteToProxy: func(context.Context, string, int, int) bool { return false }})
+		Route: func(context.Context, string, int, int, state.Publication) error { return syscall.EADDRINUSE }})
+	ended, end := context.WithCancel(t.Context())
+	end()
 	r.arrange(t.Context())
-	r.Follow(routing.Table{}, map[routing.Target]netip.AddrPort{{System: "default", Service: "web", Port: "http"}: netip.MustParseAddrPort(host + ":1")})
-	if r.arrange(t.Context()); len(events) != 1 {
-		t.Errorf("events: %q", events)
+	if got := r.Unanswered(ended, 7); len(got) != 0 {
+		t.Fatalf("before the proxy has a socket: %v", got)
 	}
+	var loop sync.WaitGroup
+	loop.Go(func() { r.Follow(routing.Table{}, proxySockets); r.arrange(t.Context()) })
+	if got := r.Unanswered(t.Context(), 7); len(got) != 1 {
+		t.Errorf("got %v, want the port that another program has", got)
+	}
+	loop.Wait()
+	r.Follow(routing.Table{}, map[routing.Target]netip.AddrPort{web: netip.MustParseAddrPort(host + ":2")})
+	if r.arrange(t.Context()); len(events) != 1 {
+		t.Errorf("a new socket repeats the event: %q", events)
+	}
+}
+
+func TestPortWithoutAProxySocketIsReported(t *testing.T) {
+	t.Parallel()
+	s := sharedState(inst("b", state.Active, false))
+	s.Nodes = s.Nodes.Set("a", state.Node{ID: "a", Host: loopback()})
+	synctest.Test(t, func(t *testing.T) {
+		r := New(Config{Node: "a", Replica: replica{s}, Emit: func(api.Event) {}, Log: slog.New(slog.DiscardHandler)})
+		defer r.engine.Close()
+		time.Sleep(time.Until(r.arrange(t.Context())))
+		r.arrange(t.Context())
+		if got := fmt.Sprint(r.Unanswered(t.Context(), 0)); !strings.Contains(got, "has no socket") {
+			t.Error(got)
+		}
+	})
 }
 
 func TestConnectionsAreBounded(t *testing.T) {
