@@ -160,9 +160,10 @@ func TestMountedConfigurationIsNoData_Long(t *testing.T) {
 	says(t, p.cli("snapshots", "salvage", "./notes.txt"), 0, "notes.txt")
 }
 
+//ci:releases
 func TestPrivateCopyOfARelease_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox")
-	c := released(t, release.Latest)
+	c := released(t, release.Sixth)
 	p := newComposeProject(t, c.Node(0), "shop")
 	succeeded(t, os.Mkdir(filepath.Join(p.dir, "conf"), 0o755))
 	p.write("conf/app.conf", "first\n")
@@ -170,7 +171,7 @@ func TestPrivateCopyOfARelease_Long(t *testing.T) {
 	deployed(t, p.up(readsConfiguration))
 	p.prints("web", "echo ann >> /notes; echo kept > /own", "")
 
-	upgradeFrom(t, c, release.Latest, func(*Node) {})
+	upgradeFrom(t, c, release.Sixth, func(*Node) {})
 	Await(t, "the upgrade to finish", smokeTimeout, func() error { return p.up(readsConfiguration).Failure() })
 	p.prints("web", "cat /notes /own; echo bob >> /notes", "first ann kept")
 	p.write("conf/app.conf", "second\n")

@@ -22,9 +22,10 @@ import (
 //	model/         the files of the system default
 //	archives/      an exported snapshot of each service with data
 //	config/        a person's login and contexts (since the second release)
-//	shop/          a Compose project (since the third, as all below)
+//	shop/          a Compose project (since the third, as the next two)
 //	remote/        the backups
 //	recovery.key
+//	gallery/       a Compose project that mounts a directory of its own and a host path (since the seventh)
 //
 // The first snapshots and the archives hold the word "a", the backup "a b", and the data directory "a b c".
 // The keys were made for the recording, and protect nothing else.
@@ -54,6 +55,7 @@ func (r *recording) path(names ...string) string {
 func (r *recording) hasPeopleAndSecrets() bool { return !r.from.IsBefore(release.Second) }
 func (r *recording) hasProjectAndRemote() bool { return !r.from.IsBefore(release.Third) }
 func (r *recording) hasWritableLayers() bool   { return !r.from.IsBefore(release.Sixth) }
+func (r *recording) hasHostPaths() bool        { return !r.from.IsBefore(release.Seventh) }
 
 // recordedModel has the types whose data do not depend on the machine's version of a server. Its program is not in a package,
 // which keeps the recordings small.
@@ -122,6 +124,15 @@ services:
     deploy: {update_config: {monitor: 1ms}}
 volumes: {posts: {}}
 `
+
+	recordedGallery = `name: gallery
+services:
+  web:
+    image: ./image.tar
+    stop_signal: SIGKILL
+    volumes: ["/usr:/usr:ro", "./conf:/conf", "/srv/photos:/photos"]
+    deploy: {update_config: {monitor: 1ms}}
+`
 )
 
 // newCluster returns machines that can run what the recording has deployed. No agent runs yet.
@@ -130,6 +141,9 @@ func (r *recording) newCluster(nodes int, program string) stored {
 	if r.hasProjectAndRemote() {
 		options = append(options, WithAgentArgs("--allow-root", "--allow-path", "/usr"))
 	}
+	if r.hasHostPaths() { // without the agent's flag, so that only a stored permission allows them
+		options = append(options, func(c *config) { c.hostPaths = true })
+	}
 	c := New(r.t, nodes, options...)
 	c.AddProgram(LineService(r.t), "lineservice")
 	return stored{r.t, c, r.from, recordedServices}
@@ -137,6 +151,14 @@ func (r *recording) newCluster(nodes int, program string) stored {
 
 func (r *recording) project(n *Node) volumeProject {
 	return volumeProject{r.t, n, r.path("shop"), "shop"}
+}
+
+func (r *recording) gallery(n *Node) volumeProject {
+	return volumeProject{r.t, n, r.path("gallery"), "gallery"}
+}
+
+func (r *recording) allowHostPaths(n *Node) {
+	deployed(r.t, n.CLI(r.t.Context(), "node", "allow", "--allow-owners", hostPathsDir))
 }
 
 // asPerson runs a command with the recorded login, and without access to the node's socket.
@@ -184,6 +206,9 @@ func (r *recording) record() {
 	}
 	s.write("b")
 	r.deployModel(n, "2")
+	if r.hasHostPaths() {
+		r.storeGallery(n)
+	}
 	if r.hasProjectAndRemote() {
 		r.storeProjectAndBackup(n)
 		deployed(t, cli(t, n, "api-token", "create", "robot"))
@@ -219,6 +244,18 @@ func (r *recording) storeLoginAndSecret(n *Node) {
 	files := writeModel(r.t, map[string]string{"invitation": invited.Token, "word": "sesame"}, nil)
 	deployed(r.t, r.asPerson(n, "login", "ann@"+n.Bind(), "--token-file", filepath.Join(files, "invitation")))
 	deployed(r.t, cli(r.t, n, "secret", "set", "word", "--file", filepath.Join(files, "word")))
+}
+
+func (r *recording) storeGallery(n *Node) {
+	p := r.gallery(n)
+	succeeded(r.t, os.MkdirAll(filepath.Join(p.dir, "conf"), 0o755), os.Mkdir(n.HostPath("/srv/photos"), 0o755))
+	makeImage(r.t, recordedImage, p.dir)
+	p.write("conf/kept", "first\n")
+	p.write("conf/changed", "first\n")
+	p.write("compose.yaml", recordedGallery)
+	r.allowHostPaths(n)
+	deployed(r.t, n.DeployDir(p.dir))
+	p.prints("web", "echo own >/conf/changed; echo photo >/photos/a; chown 33 /photos/a", "")
 }
 
 func (r *recording) storeProjectAndBackup(n *Node) {

@@ -53,6 +53,9 @@ func (r *recording) checkNode() {
 	n.Start(WithJoin())
 	s.holds("a b c")
 	stillRecorded(t, n, r.Listings)
+	if r.hasHostPaths() {
+		r.checkGallery(n)
+	}
 	says(t, cli(t, n, "logs", "--system", system, "app"), ExitDone, "added a", "added c")
 	says(t, cli(t, n, "deploy", "--yes", r.path("model")), ExitDone, "Unchanged")
 	deployed(t, cli(t, n, "check", "--restore"))
@@ -99,11 +102,35 @@ func (r *recording) projectHolds(n *Node, post string) {
 func (r *recording) checkProject(n *Node) {
 	p := r.project(n)
 	r.projectHolds(n, "live")
-	deployed(r.t, cli(r.t, n, "deploy", "--yes", p.dir)) // the mounted file becomes a volume
-	r.projectHolds(n, "live")
+	if r.from.IsBefore(release.Seventh) {
+		deployed(r.t, cli(r.t, n, "deploy", "--yes", p.dir)) // the mounted file becomes a volume
+		r.projectHolds(n, "live")
+	}
 	says(r.t, cli(r.t, n, "deploy", "--yes", p.dir), ExitDone, "Unchanged")
 	if r.hasWritableLayers() { // which a new container would lose
 		p.prints("blog", "cat /own", "layer")
+	}
+}
+
+func (r *recording) galleryHolds(n *Node) {
+	r.t.Helper()
+	p := r.gallery(n)
+	Await(r.t, "a container", smokeTimeout, func() error { return p.cli("exec", "web", "--", "/bin/true").Failure() })
+	p.prints("web", "cat /conf/kept /conf/changed /photos/a; stat -c %u /photos/a", "first own photo 33")
+}
+
+// checkGallery restores the host path, which is not part of the recording. Only the stored listing tells which mounted file a container has changed.
+func (r *recording) checkGallery(n *Node) {
+	p := r.gallery(n)
+	whenIdle(r.t, n, "restore", "--system", p.system, "--yes", "/srv/photos")
+	r.galleryHolds(n)
+	says(r.t, cli(r.t, n, "deploy", "--yes", p.dir), ExitDone, "Unchanged")
+	p.write("conf/kept", "second\n")
+	p.write("conf/changed", "second\n")
+	refused := cli(r.t, n, "deploy", "--yes", p.dir)
+	says(r.t, refused, ExitFailed, "./conf/kept", "./conf/changed (a container has changed it too)")
+	if strings.Contains(refused.Stdout+refused.Stderr, "./conf/kept (") {
+		r.t.Errorf("an unchanged file counts as changed: %v", refused)
 	}
 }
 
@@ -141,8 +168,14 @@ func (r *recording) checkRemote() {
 	r.attachRemote(s.c)
 	n.Start()
 	s.c.WaitLeader()
+	if r.hasHostPaths() {
+		r.allowHostPaths(n)
+	}
 	deployed(r.t, cli(r.t, n, "recover", "--from", siteRemote, "--recovery-key-file", r.path("recovery.key"), "--backup", r.Backup, "--yes"))
 	s.holds("a b")
 	r.appHasItsSecret(s.c)
 	r.projectHolds(n, "saved")
+	if r.hasHostPaths() {
+		r.galleryHolds(n)
+	}
 }

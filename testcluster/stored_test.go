@@ -272,6 +272,9 @@ func dataOfARelease(t *testing.T, r release.Release, upgrade func(*testing.T, *C
 	settledAnswers(t, c, 1, version)
 	s.holds("a b")
 	stillRecorded(t, n, before)
+	if r == release.Latest {
+		says(t, cli(t, n, "deploy", "--yes", s.model("1.0")), ExitDone, "Unchanged")
+	}
 	deployed(t, cli(t, n, "check", "--restore"))
 	for _, service := range storedServices {
 		whenIdle(t, n, "restore", "--yes", service+"@1")
