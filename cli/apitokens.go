@@ -95,7 +95,6 @@ func newAPITokenRevokeCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			revoked.Name = args[0] // an earlier release answers with nothing
 			others := slices.DeleteFunc(slices.Clone(revoked.APITokens), func(name string) bool { return name == args[0] })
 			return c.printJSONOrText(revoked, fmt.Sprintf("The API token %s is revoked.\n", args[0])+describeEndedTokens(others))
 		}),

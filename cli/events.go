@@ -83,7 +83,7 @@ func (c *console) showEvents(ctx context.Context, query api.EventQuery, filter e
 		if err != nil {
 			return endOfStream(ctx, err)
 		}
-		if !filter.matches(ev) || query.Audit && !query.Matches(ev) { // an earlier release ignores a search
+		if !filter.matches(ev) {
 			continue
 		}
 		if err := c.showEvent(c.out, ev); err != nil {

@@ -138,7 +138,6 @@ func newPeopleRevokeCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			revoked.Name = args[0] // an earlier release answers with nothing
 			return c.printJSONOrText(revoked, fmt.Sprintf("The access of %s is revoked.\n", args[0])+describeEndedTokens(revoked.APITokens))
 		}),
 	}

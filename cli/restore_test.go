@@ -30,29 +30,3 @@ func TestRestoreSendsWhatWasConfirmed(t *testing.T) {
 		wantContains(t, got.out+got.err, want)
 	}
 }
-
-// A node of release cb9a0d2 cannot plan a whole restore.
-func TestRestoreThroughAnOlderNode(t *testing.T) {
-	t.Parallel()
-	n := newFakeNode(t)
-	n.mux.HandleFunc("/v1/restore/whole/", func(w http.ResponseWriter, r *http.Request) {
-		w.WriteHeader(http.StatusNotFound)
-		json.NewEncoder(w).Encode(api.Error{Code: api.CodeNotFound, Message: "there is no POST " + r.URL.Path})
-	})
-	n.answer("POST /v1/restore", api.Restored{Service: "db"})
-	restore := func(args ...string) outcome {
-		return invoke(t, n, append([]string{"restore", "--system", "default", "--yes"}, args...))
-	}
-	for _, args := range [][]string{{}, {"--take-over"}, {"db", "--together"}, {"db", "--from-backup", "latest"}} {
-		got := restore(args...)
-		if got.code == 0 || n.asked("POST /v1/restore") > 0 {
-			t.Errorf("%q: %+v, requests %v", args, got, n.requests)
-		}
-		wantContains(t, got.err, "earlier release")
-	}
-	for _, args := range [][]string{{"db@2"}, {"db", "--take-over"}} {
-		if got := restore(args...); got.code != 0 {
-			t.Errorf("%q: %+v", args, got)
-		}
-	}
-}

@@ -154,26 +154,10 @@ func (op *operation) planOneOff(ctx context.Context, req api.OneOffRequest) (api
 		return api.OneOffPlan{Job: true}, nil
 	}
 	plan, err := op.client.PlanOneOff(ctx, req)
-	if api.CodeOf(err) == api.CodeNotFound && req.Node == "" { // also the answer of an earlier release
+	if api.CodeOf(err) == api.CodeNotFound && req.Node == "" {
 		return api.OneOffPlan{Job: true}, nil
 	}
-	if err != nil || !plan.Job {
-		return plan, err
-	}
-	return plan, refuseAppendingInCompose(ctx, op.client, req)
-}
-
-// refuseAppendingInCompose guards against a node of release cb9a0d2, which would append the words to the command of a Compose project's job.
-func refuseAppendingInCompose(ctx context.Context, client *api.Client, req api.OneOffRequest) error {
-	project, err := client.ProjectOutline(ctx, api.ProjectRequest{System: req.System})
-	if project.Model != "" {
-		return &api.Error{Code: api.CodeConflict, Where: req.Service, Message: "this node would run the command of " + req.Service + " instead of replacing it",
-			Hint: "Upgrade the nodes. isonomia members shows the version of each node."}
-	}
-	if api.CodeOf(err) == api.CodeNotFound {
-		return nil
-	}
-	return err
+	return plan, err
 }
 
 func (op *operation) runOneOff(cmd *cobra.Command, req api.OneOffRequest, plan api.OneOffPlan) error {

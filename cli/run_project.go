@@ -47,9 +47,7 @@ func (op *operation) addProjectRunFlags(cmd *cobra.Command, container *compose.O
 // findFilesToRun reports whether the system has Compose files, and chooses between those on this machine and the stored ones.
 func (op *operation) findFilesToRun(ctx context.Context) (found bool, err error) {
 	outline, err := op.client.ProjectOutline(ctx, api.ProjectRequest{System: op.req.System})
-	if api.CodeOf(err) == api.CodeNotFound { // the answer of an earlier release
-		return false, nil
-	} else if err != nil {
+	if err != nil {
 		return false, err
 	}
 	_, isProject := op.compose.loadOptions(op.projectDir())
@@ -60,7 +58,7 @@ func (op *operation) findFilesToRun(ctx context.Context) (found bool, err error)
 	if op.options.Build && outline.Project != nil {
 		return false, usagef("run the command in the project's directory, or use isonomia up --build", "--build needs the project's Compose file and its sources")
 	}
-	return outline.Project != nil && outline.Translation != nil, nil
+	return outline.Project != nil, nil
 }
 
 // runInProject starts what a service needs, and then runs the command in a container that is made from the Compose files.

@@ -24,7 +24,7 @@ func (n *Node) refuseServicesOfOutdatedState(ctx context.Context) error {
 	if busy, err := n.keeper.HasServices(ctx); !busy {
 		return err
 	}
-	return &api.Error{Code: api.CodeConflict, Message: "this node's services are still running, and its cluster is from before release cb9a0d2, so it cannot be upgraded while they run",
+	return &api.Error{Code: api.CodeConflict, Message: "this node's services are still running, and its cluster is from before release fd2b74a5, so it cannot be upgraded while they run",
 		Hint: "Replace the program on every node, and then reboot all of them. To keep the cluster running for now, put the previous program back."}
 }
 

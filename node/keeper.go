@@ -54,7 +54,7 @@ func (n *Node) replaceOldKeeper(ctx context.Context) error {
 		return err
 	} else if busy {
 		return &api.Error{Code: api.CodeConflict, Message: "this node's services run under a keeper process from before release cb9a0d2, which this release cannot work with",
-			Hint: "Reboot this machine. Or put release cb9a0d2 back, start its agent, run isonomia upgrade-keeper " + n.cfg.Name + ", and upgrade again. Either restarts the node's services."}
+			Hint: "Reboot this machine, which restarts the node's services."}
 	}
 	if err := n.keeper.Retire(ctx); err != nil {
 		return fmt.Errorf("stop the old keeper process: %w", err)

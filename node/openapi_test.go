@@ -64,6 +64,7 @@ var notToured = map[string]string{
 	"POST /v1/recover":       "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
 	"POST /v1/reconstruct":   "waits for a dead node: see TestRebuildsMatchOpenAPI_Long",
 	"POST /v1/restore/empty": "needs lost data; its answer has the schema of POST /v1/restore/plan",
+	"POST /v1/exec-as":       "the client no longer sends it; it has the handler and the schema of POST /v1/exec",
 	"POST /v1/previews":      "needs containers: see TestPreviews_Long",
 	"POST /v1/promote":       "needs PostgreSQL: see TestPromotionsMatchOpenAPI_Long",
 	"POST /v1/promote/plan":  "needs PostgreSQL: see TestPromotionsMatchOpenAPI_Long",

@@ -8,9 +8,9 @@ import (
 )
 
 // Old reports whether the running keeper is from before release cb9a0d2. All keepers report the same protocol version, so Old sends an operation that
-// was new in that release. It starts nothing, because the request has no Spec.
+// was new in that release.
 func (c *Client) Old(ctx context.Context) (bool, error) {
-	_, err := c.call(ctx, request{Op: opStartAccess})
+	_, err := c.call(ctx, request{Op: opProbeAge})
 	switch {
 	case errors.Is(err, ErrUnknownOp):
 		return true, nil

@@ -434,9 +434,6 @@ func (k *keeper) adopt(b bequest) error {
 		if err == nil {
 			in.notify, _ = c.(*net.UnixConn)
 		}
-		if in.notify != nil {
-			err = enableSenderCredentials(in.notify) // an earlier release did not ask for them
-		}
 		failed = err
 	}
 	relative := &kin{mark: k.home.mark, id: b.Spec.ID, main: st.PID}

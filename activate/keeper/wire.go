@@ -71,14 +71,8 @@ const (
 	opEnvironment = "environment"
 )
 
-// opStartAccess is one of the formerOps, and the one by which Client.Old knows a keeper of cb9a0d2.
-const opStartAccess = "start_container_access"
-
-// formerOps are the names that an agent of cb9a0d2 uses for opStart and opArm. It meets this keeper if its program file is replaced while it runs.
-var formerOps = map[string]string{
-	"start_in": opStart, "start_nix": opStart, "start_container": opStart, opStartAccess: opStart,
-	"arm_in": opArm, "arm_nix": opArm, "arm_container": opArm, "arm_container_access": opArm,
-}
+// opProbeAge is unknown to keepers from before release cb9a0d2, and a bad request for all later ones. Agents tell them apart by it: see Client.Old.
+const opProbeAge = "start_container_access"
 
 // Error codes of the wire and the sentinels that they stand for on both sides. Never renamed, never reused.
 const (
@@ -437,7 +431,6 @@ func parseRequest(body []byte) (request, error) {
 	if len(r.ID) > maxID || r.Grace < 0 || r.Lines < 0 || r.PID < 0 {
 		return request{}, fmt.Errorf("%w: a value of %q is out of range", ErrBadRequest, r.Op)
 	}
-	r.Op = cmp.Or(formerOps[r.Op], r.Op)
 	switch r.Op {
 	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure, opKills, opRedirects, opSetProxy, opProxy, opSetFloating:
 	case opStop, opForget, opTail, opConnections, opPause, opMemory, opEnvironment, opSetNetwork:
@@ -467,6 +460,8 @@ func parseRequest(body []byte) (request, error) {
 		if r.PID == 0 {
 			return request{}, fmt.Errorf("%w: the request for a process's owner has no pid", ErrBadRequest)
 		}
+	case opProbeAge:
+		return request{}, ErrBadRequest
 	case opStart, opArm:
 		if r.Spec == nil {
 			return request{}, fmt.Errorf("%w: the start request has no specification", ErrBadRequest)

@@ -22,9 +22,6 @@ const (
 	roleVoter      = "voter"
 )
 
-// attrKeeper is the attribute by which a node of cb9a0d2 announces a keeper that this release cannot work with.
-const attrKeeper = "isonomia_keeper"
-
 func isAlive(n api.Member) bool        { return n.Status == statusAlive || n.Status == statusDraining }
 func hasLeftCluster(n api.Member) bool { return n.Status == statusLeft || n.Status == statusRemoved }
 func isVoter(n api.Member) bool        { return n.Role == roleLeader || n.Role == roleVoter }
@@ -69,9 +66,7 @@ func upgradeSteps(m *machine, c clusterInfo, allowDowngrade bool) ([]Step, error
 		return nil, Failf("", "node %s has left the cluster, or was removed", f.Name)
 	case f.OutdatedState:
 		return nil, Failf("upgrade it cold: replace the program on every node, and then reboot all of them; see docs/guides/UPGRADE.md",
-			"the cluster cannot be upgraded node by node, because it runs a release before cb9a0d2, or has not finished its upgrade to cb9a0d2")
-	case clusterView{members: c.members}.memberByID(f.NodeID).Attributes[attrKeeper] != "":
-		return nil, Failf("first run isonomia upgrade-keeper with release cb9a0d2, or reboot the machine", "node %s still has the keeper process of release 1ccab31", f.Name)
+			"the cluster cannot be upgraded node by node, because it runs a release before fd2b74a5, or has not finished its upgrade to fd2b74a5")
 	case f.ByHand || !f.HasUnit:
 		return nil, Failf("upgrade this node by hand: see docs/guides/UPGRADE.md", "the node's agent does not run as the systemd unit isonomia.service")
 	case f.Running == f.Offered && f.Installed == f.Offered:

@@ -283,18 +283,11 @@ func (c *Client) do(ctx context.Context, method, path, contentType string, body 
 	return resp, nil
 }
 
-// UnknownRouteHint is the hint of the error for a route that a node does not have.
-const UnknownRouteHint = "The node may run an earlier release: compare with isonomia version, and upgrade it."
-
 // decodeError restores the Error that a node sent, or makes one for an answer that is not ours.
 func decodeError(status int, raw []byte) *Error {
 	e := &Error{}
 	if json.Unmarshal(raw, e) == nil && e.Message != "" {
 		e.Code = cmp.Or(e.Code, CodeFailed)
-		// Release cb9a0d2 marks an unknown route only by these words. Later releases send the hint themselves.
-		if e.Code == CodeNotFound && e.Hint == "" && strings.HasPrefix(e.Message, "there is no ") && strings.Contains(e.Message, " /v1/") {
-			e.Hint = UnknownRouteHint
-		}
 		return e
 	}
 	text := strings.TrimSpace(string(raw[:min(len(raw), 200)]))

@@ -305,13 +305,3 @@ func FuzzReadLine(f *testing.F) {
 		}
 	})
 }
-
-func TestUnknownRouteSuggestsAnUpgrade(t *testing.T) {
-	t.Parallel()
-	for message, want := range map[string]bool{"there is no GET /v1/usage": true, "there is no service web": false} {
-		e := decodeError(http.StatusNotFound, []byte(`{"code": "not_found", "message": "`+message+`"}`))
-		if strings.Contains(e.Hint, "earlier release") != want {
-			t.Errorf("%s: the hint is %q", message, e.Hint)
-		}
-	}
-}

@@ -23,12 +23,6 @@ import (
 // ExecProtocol is the protocol that the connection is upgraded to.
 const ExecProtocol = "isonomia-exec"
 
-// NoSession is the message that refuses a request with another protocol.
-const NoSession = "that is no request for a session"
-
-// ExecProtocol2 is the same, under the name that the command line of cb9a0d2 uses for some requests.
-const ExecProtocol2 = "isonomia-exec-2"
-
 // ExecRequest is the body of POST /v1/exec.
 type ExecRequest struct {
 	System   string        `json:"system"`
@@ -40,7 +34,7 @@ type ExecRequest struct {
 	Index *int `json:"index,omitempty"`
 	// User is "USER[:GROUP]", by name or number, in place of the service's. Outside a container the node must allow root.
 	User string `json:"user,omitempty"`
-	// Env has further variables, as NAME=VALUE. Workdir is absolute. With either, ask for the protocol isonomia-exec-2.
+	// Env has further variables, as NAME=VALUE. Workdir is absolute.
 	Env     []string `json:"env,omitempty"`
 	Workdir string   `json:"workdir,omitempty"`
 	// Detach ends the session once the command has started. The command goes on without input, and its exit code is lost.
@@ -139,9 +133,6 @@ type ExecStreams struct {
 
 // Exec runs a command as part of a service, and returns its exit code.
 func (c *Client) Exec(ctx context.Context, req ExecRequest, s ExecStreams) (code int, err error) {
-	if req.User != "" {
-		return c.session(ctx, "/v1/exec-as", req, s)
-	}
 	return c.session(ctx, "/v1/exec", req, s)
 }
 

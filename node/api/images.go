@@ -34,10 +34,6 @@ type ImageReply struct {
 	Flat     string         `json:"flat,omitempty"`     // id of the service's current package, if that is an image without layers
 	Deployed *DeployedImage `json:"deployed,omitempty"` // the image that was last deployed under the requested reference
 	Layers   []ImageLayer   `json:"layers,omitempty"`   // the requested layers that the cluster has, and that need not be uploaded
-	// Layered and KeepsProjects are always true. Without them, the command of release cb9a0d2 would flatten the images of an HCL model, which restarts
-	// their services, and would refuse isonomia up.
-	Layered       bool `json:"layered"`
-	KeepsProjects bool `json:"keeps_projects,omitempty"`
 }
 
 // DeployedImage is the stored package of a container image that a generation in the history uses.

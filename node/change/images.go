@@ -22,7 +22,7 @@ type Images struct{ Content *content.Store }
 
 // Find returns the parts of an image that the cluster has. It looks for a deployed image also in the other visible systems.
 func (n *Images) Find(ctx context.Context, s *state.State, req api.ImageRequest, visible func(system string) bool) api.ImageReply {
-	out, intents := api.ImageReply{Layered: true, KeepsProjects: true}, deploymentsOfSystem(s, req.System)
+	out, intents := api.ImageReply{}, deploymentsOfSystem(s, req.System)
 	if len(intents) > 0 {
 		if pkg := intents[0].Packages[config.PackageKey(req.Service, req.Platform)]; pkg != "" && n.isFlatImage(ctx, pkg) {
 			out.Flat = pkg

@@ -35,10 +35,9 @@ type accessLogQuery struct {
 }
 
 type accessLogPage struct {
-	Entries    []accesslog.Entry
-	End        accesslog.Cursor
-	Truncated  bool
-	SlowerThan time.Duration // the duration filter that the node has applied; release cb9a0d2 checks it
+	Entries   []accesslog.Entry
+	End       accesslog.Cursor
+	Truncated bool
 }
 
 func parseAccessLogQuery(r *http.Request, s *state.State) (q accessLogQuery, err error) {
@@ -127,7 +126,7 @@ func (n *streams) localAccessLog(_ context.Context, q accessLogQuery) (accessLog
 	q.Limit = max(q.Limit, 1) // a limit of 0 would mean all entries
 	entries, end, err := accesslog.Read(proxy.Home(n.dir).AccessLog(), q.Query)
 	fitting := newestEntriesThatFit(entries, maxAccessLogPageBytes)
-	return accessLogPage{fitting, end, len(entries) == q.Limit || len(fitting) < len(entries), q.SlowerThan}, err
+	return accessLogPage{fitting, end, len(entries) == q.Limit || len(fitting) < len(entries)}, err
 }
 
 // newestEntriesThatFit returns the newest entries whose JSON fits into limit bytes, so that requests with long paths cannot make a response too large.

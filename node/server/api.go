@@ -38,7 +38,8 @@ func (n *Server) handler() http.Handler {
 		}
 	}
 	mux.HandleFunc("/", handle(func(r *http.Request) (any, error) {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: "there is no " + r.Method + " " + r.URL.Path, Hint: api.UnknownRouteHint}
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "there is no " + r.Method + " " + r.URL.Path,
+			Hint: "The node may run an earlier release: compare with isonomia version, and upgrade it."}
 	}))
 	return namesSystems(mux)
 }
@@ -227,7 +228,7 @@ func (n *Server) awaitUpgradeOfOutdatedState(ctx context.Context) error {
 	if wait.Retry(ctx, upgradePatience, 10*time.Millisecond, func() bool { return !n.cluster.State().IsOutdated() }) {
 		return nil
 	}
-	const message = "the cluster state is from before release cb9a0d2, and no service starts until it is upgraded"
+	const message = "the cluster state is from before release fd2b74a5, and no service starts until it is upgraded"
 	if n.cluster.Raft.Leader() == "" {
 		return &api.Error{Code: api.CodeNoQuorum, Message: message + ", which needs a leader",
 			Hint: "Start this release on more than half of the voting nodes (voters). If they are lost for good, run isonomia recover."}

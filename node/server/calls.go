@@ -47,7 +47,6 @@ var (
 var (
 	callCheck   = rpc.Call[api.CheckRequest, []api.NodeCheck]{Pattern: "POST /v1/check", From: rpc.AsRoute}
 	callExec    = sessionCall{Pattern: "POST /v1/exec", From: rpc.AsRoute}
-	callExecAs  = sessionCall{Pattern: "POST /v1/exec-as", From: rpc.AsRoute}
 	callOneOff  = sessionCall{Pattern: "POST /v1/run", From: rpc.AsRoute}
 	callCopy    = sessionCall{Pattern: "POST /v1/cp", From: rpc.AsRoute}
 	callForward = sessionCall{Pattern: "POST /v1/port-forward", From: rpc.AsRoute}

@@ -33,8 +33,6 @@ func (n *sessions) postExec(w http.ResponseWriter, r *http.Request, req api.Exec
 	switch {
 	case err != nil:
 		return err
-	case inst.Node != n.cluster.Self && req.User != "":
-		return n.forwardSession(w, r, callExecAs, inst, body)
 	case inst.Node != n.cluster.Self:
 		return n.forwardSession(w, r, callExec, inst, body)
 	}

@@ -71,7 +71,7 @@ var (
 	staleHeader      = route.AnswerHeader(api.StaleHeader, "Set by a node that has no leader: the last time at which its copy of the cluster state was up to date.")
 	unansweredHeader = route.AnswerHeader(api.UnansweredHeader, "The nodes that could not be queried, separated by commas.")
 
-	upgradeHeaders = route.Params{route.Header("Connection", "`Upgrade`"), route.Header("Upgrade", "`"+api.ExecProtocol+"` or `"+api.ExecProtocol2+"`").Required()}
+	upgradeHeaders = route.Params{route.Header("Connection", "`Upgrade`"), route.Header("Upgrade", "`"+api.ExecProtocol+"`").Required()}
 	sessionFrames  = route.Upgrade("frames in both directions")
 
 	tarArchive = route.Raw("a tar archive", "application/x-tar")
@@ -196,7 +196,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 	}, {
 		Pattern: "POST /v1/exec-as", Right: access.Deploy, Handler: upgradeHandler(n.sessions.postExec),
 		ID: "execAs", Summary: "Run a command in a service as another user",
-		Details: "The same as `exec`. This route exists because nodes of earlier releases ignore `user` in `exec`.",
+		Details: "Deprecated: use `exec`, which is the same. The command and the nodes of release fd2b74a5 still send this request.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ExecRequest]("service"), Answer: sessionFrames,
 	}, {
 		Pattern: "POST /v1/run/plan", Right: access.See, Handler: handle(asked(n.sessions.planOneOff)),

@@ -38,10 +38,8 @@ func upgradeHandler[Q any](serve func(w http.ResponseWriter, r *http.Request, re
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, api.MaxRequest))
 		var req Q
-		protocol := r.Header.Get("Upgrade")
-		isKnown := protocol == api.ExecProtocol || protocol == api.ExecProtocol2
-		if err != nil || json.Unmarshal(body, &req) != nil || !isKnown {
-			writeError(w, &api.Error{Code: api.CodeUsage, Message: api.NoSession})
+		if err != nil || json.Unmarshal(body, &req) != nil || r.Header.Get("Upgrade") != api.ExecProtocol {
+			writeError(w, &api.Error{Code: api.CodeUsage, Message: "that is no request for a session: send a JSON body and the header Upgrade: " + api.ExecProtocol})
 		} else if err := serve(w, r, req, body); err != nil {
 			writeError(w, explain(r.Context(), err))
 		}

@@ -30,7 +30,7 @@ type Entry struct {
 	Port      uint16   `json:"port"`
 	Datagrams bool     `json:"datagrams,omitempty"`
 
-	// Address (HOST:PORT) and Index select an instance behind a service address, instead of Instances and Port. Older releases answer with an error.
+	// Address (HOST:PORT) and Index select an instance behind a service address, instead of Instances and Port.
 	Address string `json:"address,omitempty"`
 	Index   int    `json:"index,omitempty"`
 	// Visitor, if set, is the client IP address that a container should see as the source.
@@ -52,10 +52,7 @@ const listenerProbeTimeout = 250 * time.Millisecond
 
 // Holds asks the keeper (process supervisor) whether a client of address would have to wait now, because no instance listens behind it.
 func Holds(dir, address string) bool {
-	c, err := requestConnection(dir, Entry{Address: address, Probe: true}, listenerProbeTimeout)
-	if err == nil { // the keeper (process supervisor) of an earlier release ignores Probe, and returns a connection
-		c.Close()
-	}
+	_, err := requestConnection(dir, Entry{Address: address, Probe: true}, listenerProbeTimeout) // a probe gets no connection
 	return errors.Is(err, ErrHolds)
 }
 
@@ -94,9 +91,6 @@ func askWhoOpenedConnection(dir string, about routing.Connection, timeout time.D
 	n, err := c.Read(answer)
 	if err != nil {
 		return "", err
-	}
-	if answer[0] != 0 { // the keeper (process supervisor) is of an earlier release, which cannot answer this question
-		return routing.SenderMachine, nil
 	}
 	return routing.Sender(answer[1:n]), nil
 }

@@ -64,7 +64,7 @@ func (p *proxyProcess) controlHandler() http.Handler {
 	return mux
 }
 
-// CutOff asks the active proxy which sites have instances that it cannot reach. running is false if no proxy, or only an older release, runs.
+// CutOff asks the active proxy which sites have instances that it cannot reach. running is false if no proxy runs.
 func (h Home) CutOff(ctx context.Context) (obstacles []state.Obstacle, running bool, err error) {
 	answers, err := h.requestAllProxies(ctx, http.MethodGet, "/cut-off", nil)
 	for _, answer := range answers {
@@ -72,13 +72,8 @@ func (h Home) CutOff(ctx context.Context) (obstacles []state.Obstacle, running b
 			return obstacles, true, nil
 		}
 	}
-	if errors.Is(err, errUnknownRequest) {
-		err = nil
-	}
 	return nil, false, err
 }
-
-var errUnknownRequest = errors.New("the proxy process runs an earlier release")
 
 // Load sends a file's new content to every running proxy, and returns when all use it. Write the file first, for a proxy that starts meanwhile.
 func (h Home) Load(ctx context.Context, f File, content []byte) error {
@@ -98,7 +93,7 @@ func (h Home) Stats(ctx context.Context) (Stats, error) {
 	return Stats{}, err
 }
 
-// Tally sums the recent requests of all running proxies. A proxy of an earlier release is skipped; a proxy that hangs causes an error.
+// Tally sums the recent requests of all running proxies. A proxy that fails is skipped; one that hangs causes an error.
 func (h Home) Tally(ctx context.Context, q accesslog.TallyQuery) (accesslog.Tallies, error) {
 	body, _ := json.Marshal(q) // cannot fail: q has only strings and numbers
 	answers, err := h.requestAllProxies(ctx, http.MethodPost, "/tally", body)
@@ -156,9 +151,6 @@ func (h Home) requestProxy(ctx context.Context, socket, method, path string, bod
 	}
 	defer response.Body.Close()
 	answer, err := io.ReadAll(io.LimitReader(response.Body, maxControlResponseBytes))
-	if response.StatusCode == http.StatusNotFound {
-		return nil, errUnknownRequest
-	}
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%.500s", bytes.TrimSpace(answer))
 	}
