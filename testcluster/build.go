@@ -30,7 +30,12 @@ const ProgramEnv = "ISONOMIA_TEST_PROGRAM"
 // Once per test process: the go command takes a good part of a second even
 // when there is nothing to build.
 var (
-	agentOnce = sync.OnceValues(func() (string, error) { return build("isonomia", ".", false) })
+	agentOnce = sync.OnceValues(func() (string, error) {
+		if program := os.Getenv(ProgramEnv); program != "" {
+			return program, nil
+		}
+		return build("isonomia", ".", false)
+	})
 	raceOnce  = sync.OnceValues(func() (string, error) { return build("isonomia", ".", true) })
 	laterOnce = sync.OnceValues(func() (string, error) {
 		return build("isonomia-later", ".", false, "-ldflags=-X github.com/isonomia-mesh/isonomia/model/plan.keyRule=later")
@@ -45,10 +50,7 @@ var (
 // The file is never changed afterwards: another source makes another path.
 func Build(t testing.TB) string {
 	t.Helper()
-	if program := os.Getenv(ProgramEnv); program != "" {
-		return program
-	}
-	if os.Getenv(RaceEnv) == "1" {
+	if os.Getenv(RaceEnv) == "1" && os.Getenv(ProgramEnv) == "" {
 		return must(t, raceOnce)
 	}
 	return must(t, agentOnce)
