@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -112,7 +113,7 @@ func (op *operation) deploy(ctx context.Context, dir string) error {
 func (op *operation) volumesFlag(cmd *cobra.Command) { abandonFlag(cmd, &op.req.AbandonVolumes) }
 
 func abandonFlag(cmd *cobra.Command, abandon *bool) {
-	cmd.Flags().BoolVar(abandon, "abandon-volumes", false, "continue even if a service would lose access to the data in one of its volumes")
+	cmd.Flags().BoolVar(abandon, "abandon-volumes", false, "continue even if a service would lose access to its data, as after a rename or a change of its volumes")
 }
 
 func newUndeployCommand(c *console) *cobra.Command {
@@ -123,8 +124,8 @@ func newUndeployCommand(c *console) *cobra.Command {
 		Long: "Stop and remove the given services, and free their ports. If you name no service, the whole system (the deployed Compose\n" +
 			"project or HCL model) is removed. The data of the services stays on the nodes, and is used again when you deploy the\n" +
 			"services again.\n\n" +
-			"With --delete-state, the data is deleted once the services have stopped. A last snapshot of each service is kept, which you\n" +
-			"can delete with isonomia gc --keep 0.\n\n" +
+			"With --delete-state, the data is deleted once the services have stopped, even if they were undeployed earlier. A last\n" +
+			"snapshot of each service is kept, which you can delete with isonomia gc --keep 0.\n\n" +
 			"Ctrl-C stops only the waiting. To cancel the operation and prevent the deletion, run isonomia abort.",
 		Example:           "  isonomia undeploy web\n  isonomia undeploy --yes\n  isonomia undeploy db --delete-state",
 		ValidArgsFunction: completeServices(c),
@@ -139,12 +140,38 @@ func newUndeployCommand(c *console) *cobra.Command {
 			if err := op.sureOfSystem(cmd.Context(), cmd, op.client, args); err != nil {
 				return err
 			}
-			return op.execute(cmd.Context())
+			return op.undeploy(cmd.Context())
 		},
 	}
 	op.flags(cmd)
 	cmd.Flags().BoolVar(&op.deleteState, "delete-state", false, "also delete the services' data")
 	return cmd
+}
+
+// undeploy removes services. With --delete-state, it also deletes the data of services that were undeployed earlier.
+func (op *operation) undeploy(ctx context.Context) error {
+	if !op.deleteState {
+		return op.execute(ctx)
+	}
+	status, err := op.client.Status(ctx, op.req.System, false)
+	if err != nil {
+		return err
+	}
+	deployed := serviceNames(status)
+	for _, service := range status.Services {
+		deployed = append(deployed, service.Name)
+	}
+	isMeant := func(name string) bool { return len(op.req.Services) == 0 || slices.Contains(op.req.Services, name) }
+	if status.Generation == 0 || slices.ContainsFunc(deployed, isMeant) {
+		return op.execute(ctx)
+	}
+	if len(op.req.Services) > 0 { // an ordinary gc reports the names that it does not know
+		if _, err := op.client.GC(ctx, api.GCRequest{System: op.req.System, Services: op.req.Services, DryRun: true}); err != nil {
+			return err
+		}
+	}
+	op.learnLabels(status)
+	return op.deleteRetainedData(ctx, op.req.Services)
 }
 
 func newRollbackCommand(c *console) *cobra.Command {

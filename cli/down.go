@@ -81,7 +81,7 @@ func (op *operation) down(ctx context.Context, down compose.Down) error {
 		return err
 	case op.deleteState && status.Generation > 0:
 		op.learnLabels(status)
-		return op.deleteRetainedData(ctx)
+		return op.deleteRetainedData(ctx, op.deletedServices())
 	}
 	return op.reportNothingRuns(status)
 }
@@ -249,9 +249,9 @@ func (op *operation) describeLastSnapshot(ctx context.Context) string {
 	return "A last snapshot is kept if it fits on the disk."
 }
 
-// deleteRetainedData implements "down --volumes" for services that are already undeployed.
-func (op *operation) deleteRetainedData(ctx context.Context) error {
-	req := api.GCRequest{System: op.req.System, Services: op.deletedServices(), Undeployed: true, KeepsSystem: op.keepsSystem(), DryRun: true}
+// deleteRetainedData deletes the data of services that are already undeployed, or of all such services for none.
+func (op *operation) deleteRetainedData(ctx context.Context, services []string) error {
+	req := api.GCRequest{System: op.req.System, Services: services, Undeployed: true, KeepsSystem: op.keepsSystem(), DryRun: true}
 	gc, err := op.client.GC(ctx, req)
 	if err != nil {
 		return err

@@ -29,11 +29,13 @@ func newGCCommand(c *console) *cobra.Command {
 		Use:   "gc",
 		Short: "Delete unused data, logs, images, packages and old snapshots",
 		Long: "Delete data that no service uses any more, on every node that is up. This means old copies on nodes that a service has moved\n" +
-			"away from, and the data of services that are no longer deployed. A last snapshot of each undeployed service is kept. The\n" +
-			"command first shows what it would delete, and deletes nothing beyond that list.\n\n" +
+			"away from, and the data of services and volumes that you have removed from the Compose files or the model. A last snapshot\n" +
+			"of such data is kept. The command first shows what it would delete, and deletes nothing beyond that list.\n\n" +
+			"Data that the last deployed files still name is kept, even after down or undeploy. To delete it, name it with --service,\n" +
+			"alone or with --keep 0. Or use isonomia down --volumes, or isonomia undeploy --delete-state.\n\n" +
 			"With --keep N, the command also deletes all but the newest N snapshots of each service. It never deletes the newest snapshot\n" +
 			"of a deployed service, the newest verified snapshot, or a snapshot that a rollback needs. Snapshots that were taken for\n" +
-			"restores, updates and moves are counted separately. --keep 0 deletes all snapshots of services that are no longer deployed.\n\n" +
+			"restores, updates and moves are counted separately. --keep 0 deletes all snapshots of services whose data is deleted.\n\n" +
 			"If an old copy contains data that is in no snapshot, that data is first saved as a stray snapshot. A stray snapshot is kept\n" +
 			"for manual recovery, and is never treated as the newest snapshot. --strays deletes stray snapshots. While the node with a\n" +
 			"service's newest data is down, the service's old copies and replicas are kept.\n\n" +

@@ -120,7 +120,7 @@
 //	24 receivers    25 silences      26 alerts        27 api-tokens
 //	28 certificates 29 replication   30 entrances     31 arrivals
 //	32 addresses    33 dns-records  34 losses        35 known-ports
-//	36 mounts       37 one-offs      38 previews
+//	36 mounts       37 one-offs      38 previews      39 data-records
 //
 // # Forwarded proposal, and its reply
 //

@@ -62,6 +62,9 @@ func TestGarbage_Long(t *testing.T) {
 		t.Fatalf("states on %v", on)
 	}
 	deployed(t, cli(t, c.Node(2), "undeploy", "--yes"))
+	if gc := collect(t, c.Node(0), "--keep", "0", "--strays"); len(gc.States) != 0 || len(gc.Kept) != 1 {
+		t.Errorf("of data that the last model names: %+v", gc)
+	}
 	if on := statesOn(c, "db"); !slices.Equal(on, []string{"n3"}) {
 		t.Fatalf("undeployed: states on %v", on)
 	}
@@ -83,7 +86,11 @@ func TestGarbage_Long(t *testing.T) {
 	if got := stateOf(t, w); got != before {
 		t.Errorf("restored %d bytes, not %d, from %+v", len(got), len(before), snapshots(t, c.Node(0), "db"))
 	}
-	deployed(t, cli(t, c.Node(0), "undeploy", "db", "web", "--yes", "--delete-state", "--timeout", "2m"))
+	deployed(t, cli(t, c.Node(0), "undeploy", "--yes"))
+	deployed(t, cli(t, c.Node(0), "undeploy", "db", "--yes", "--delete-state"))
+	if on := statesOn(c, "db"); len(on) != 0 {
+		t.Errorf("deleted after its undeploy: states on %v", on)
+	}
 	if gc := collect(t, c.Node(0), "--keep", "0", "--service", "db"); len(gc.Snapshots) < 2 {
 		t.Errorf("dropped %+v", gc)
 	}
@@ -144,7 +151,7 @@ func TestGarbageOfANodeThatDies_Long(t *testing.T) {
 		deployed(t, cli(t, leader, "undeploy", "--yes"))
 		holder.Syncs().Arm(nth, AgentKilled)
 		ctx, cancel := context.WithTimeout(t.Context(), smokeTimeout)
-		gc := leader.CLI(ctx, "gc", "--yes", "--json")
+		gc := leader.CLI(ctx, "gc", "--service", "db", "--yes", "--json")
 		cancel()
 		fired := false
 		select {
@@ -166,7 +173,7 @@ func TestGarbageOfANodeThatDies_Long(t *testing.T) {
 		Await(t, "the deletion", smokeTimeout, func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), smokeTimeout)
 			defer cancel()
-			if r := leader.CLI(ctx, "gc", "--yes"); r.Code != ExitDone {
+			if r := leader.CLI(ctx, "gc", "--service", "db", "--yes"); r.Code != ExitDone {
 				return r.Failure()
 			}
 			if on := statesOn(c, "db"); len(on) > 0 {

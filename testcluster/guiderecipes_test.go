@@ -232,4 +232,8 @@ func (r *recipeReader) rename() {
 	r.upload("in-photos")
 	r.follow("project")
 	r.isonomia(0, "status --system gallery", "volume photos")
+	var left api.GC
+	if r.query("gc --yes --system album", &left); len(left.States)+len(left.Kept) > 0 {
+		r.t.Errorf("the old project has left %+v and %+v", left.States, left.Kept)
+	}
 }

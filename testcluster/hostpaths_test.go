@@ -71,7 +71,7 @@ func TestHostPathsAreBackedUpAndRecovered_Long(t *testing.T) {
 
 	deployed(t, p.cli("down", "--volumes", "--yes"))
 	deployed(t, cli(t, p.node, "backup", "run"))
-	deployed(t, p.cli("gc", "--yes"))
+	deployed(t, p.cli("undeploy", "--delete-state", "--yes"))
 	deployed(t, p.up(photosProject))
 	p.prints("app", contents, "one two one two blue")
 	deployed(t, cli(t, p.node, "backup", "run"))

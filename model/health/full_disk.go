@@ -136,7 +136,12 @@ func (e *problemChecker) checkFullDisk(n state.Node) (hint string) {
 
 // describeFiles says what the files on a node are, how to free their space and what is lost by that.
 func (e *problemChecker) describeFiles(node string, f ServiceFiles) (what, remedy, command string) {
-	gc := func(flags string) string { return "isonomia gc " + flags + "--service " + f.Service }
+	gc := func(flags string) string {
+		if flags == "" && snapshots.HasUndeployedData(e.s, f.System, f.Service) { // with the service's name, gc would delete that data too
+			return "isonomia gc"
+		}
+		return "isonomia gc " + flags + "--service " + f.Service
+	}
 	byHand := "delete what you do not need from " + PlainText(f.Path, maxAlertTextBytes)
 	switch f.Kind {
 	case FilesOfOldLog:

@@ -57,7 +57,7 @@ func (r migrationHistory) wasApplied(file File) bool { return r.runs[migrationID
 func (f *Folder) Pending(done []Done) ([]File, error) {
 	for _, d := range done {
 		if !d.Finished {
-			return nil, fmt.Errorf("migration %s did not finish, and ran without a transaction: %s; isonomia restore SERVICE restores the snapshot that was taken before the migration; after a failed first deployment, isonomia gc deletes the database", d.Name, cmp.Or(d.Error, "it was interrupted"))
+			return nil, fmt.Errorf("migration %s did not finish, and ran without a transaction: %s; isonomia restore SERVICE restores the snapshot that was taken before the migration; after a failed first deployment, isonomia gc --service SERVICE deletes the database", d.Name, cmp.Or(d.Error, "it was interrupted"))
 		}
 	}
 	r := newMigrationHistory(done)

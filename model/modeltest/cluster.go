@@ -144,11 +144,16 @@ func (c *Cluster) Deploy(text string) {
 // DeploySystem is Deploy for any system. The other methods that name no system are about the system "default".
 func (c *Cluster) DeploySystem(system, text string) {
 	c.t.Helper()
-	m, diags := plan.Compose{State: c.S, System: system, Model: Parse(c.t, text), Packages: c.images(text)}.Run()
+	model := Parse(c.t, text)
+	m, diags := plan.Compose{State: c.S, System: system, Model: model, Packages: c.images(text)}.Run()
 	if diags.HasErrors() {
 		c.t.Fatalf("compose: %v", diags)
 	}
-	c.Must(diff.Diff(c.S, system, m).Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: Source(text), Packages: c.images(text), At: Epoch})...)
+	source := Source(text)
+	if c.S.IsUpgraded() {
+		source.Declared = plan.Declared(model, nil)
+	}
+	c.Must(diff.Diff(c.S, system, m).Commands(diff.Draft{ID: fmt.Sprint("p", c.Index), Kind: state.KindDeploy, Source: source, Packages: c.images(text), At: Epoch})...)
 }
 
 // Settle advances all instances until the newest generation is complete, and then settles the intent.

@@ -84,7 +84,7 @@ func (in Compose) mayIgnoreDataOfOtherType(s *config.Service, component string) 
 	if was == types.Process { // The old data is in the other volumes of the service's image, so it is still in use.
 		return s.IsImageServer() && len(in.State.VolumeHolders(in.System, s.DataVolume())) > 0
 	}
-	return was == types.PostgreSQLServer && !query.IsManaged(s) && !slices.ContainsFunc(lastDeployedInstances(in.State, in.System, s.Name), state.InstanceSpec.IsImageServer)
+	return was == types.PostgreSQLServer && !query.IsManaged(s) && !slices.ContainsFunc(in.State.LastInstances(in.System, s.Name), state.InstanceSpec.IsImageServer)
 }
 
 // leasesOfPendingConversions returns the leases of data that still awaits its conversion. They keep their current policies, because the new ones may

@@ -17,8 +17,9 @@ func DecideFormerData(parse config.Parser, s *state.State, remote string) (owed 
 	for _, component := range snapshots.WithoutBackupChoice(s, remote) {
 		switch policy, known := lastPolicyInHistory(parse, s, component); {
 		case !known:
+			_, service, _ := state.SplitCustodyKey(component)
 			gaps = append(gaps, snapshots.BackupGap{Component: component,
-				Reason: "it was undeployed too long ago to tell whether it may be backed up; deploy it again, or delete it with isonomia gc"})
+				Reason: "it was undeployed too long ago to tell whether it may be backed up; deploy it again, or delete it with isonomia gc --service " + service})
 		case !policy.NotOffsite:
 			owed[component] = state.OffsiteCopy{ID: snapshots.OwedCopy}
 		}

@@ -54,7 +54,7 @@ func ImageChanges(p *diff.Plan, s *state.State) (changes []ImageChange) {
 			continue
 		}
 		seen[r.Service] = true
-		for _, old := range lastDeployedInstances(s, r.System, r.Service) {
+		for _, old := range s.LastInstances(r.System, r.Service) {
 			if !old.Spec.Launch.Image || old.Spec.Package == "" || old.Index > 0 || old.Spec.Package == r.Spec.Package && old.Spec.Launch == r.Spec.Launch {
 				continue
 			}
@@ -70,39 +70,17 @@ func ImageChanges(p *diff.Plan, s *state.State) (changes []ImageChange) {
 	return changes
 }
 
-// HadImages reports whether any stored generation of a system has a container image. If not, no plan for it has ImageChanges.
-func HadImages(s *state.State, system string) bool {
-	for _, r := range s.Instances.Refs("") {
-		if r.System == system && r.Spec.Launch.Image {
+// MayHaveData reports whether a system runs or has left a service that can have data. If not, no plan for it has ImageChanges or Renames.
+func MayHaveData(s *state.State, system string) bool {
+	for r := range s.SystemRefs(system) {
+		if r.Managed || r.Spec.Launch.Image || types.Of(r.Spec.Type).Stateful {
 			return true
 		}
 	}
-	for _, r := range s.Specs.Refs("") {
-		if r.System == system && r.Spec.Launch.Image {
-			return true
-		}
+	for range s.DataRecordsOf(system) {
+		return true
 	}
 	return false
-}
-
-func lastDeployedInstances(s *state.State, system, service string) (all []state.InstanceSpec) {
-	for _, r := range s.ServiceInstances(system, service) {
-		if !r.Obsolete {
-			all = append(all, r.InstanceSpec)
-		}
-	}
-	for n := s.Systems.At(system).Generation; len(all) == 0; n-- {
-		g, ok := s.Generation(system, n)
-		if !ok {
-			break
-		}
-		for _, key := range g.Gone {
-			if r := s.Specs.Ref(key); r != nil && r.Service == service {
-				all = append(all, *r)
-			}
-		}
-	}
-	return all
 }
 
 // SharedMounts returns the mounts of shared volumes once the plan is carried out, by service.

@@ -4,14 +4,17 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Collection holds the options of isonomia gc that select which snapshots are deleted.
+// Collection holds the options of isonomia gc that select which data and snapshots are deleted.
 type Collection struct {
 	System   string
 	Services []string // empty selects all services
 	Keep     *int     // how many snapshots to keep; nil keeps all
 	Strays   bool
+	// Undeployed says that the command is not gc, but one that deletes the data of Services, such as down --volumes.
+	Undeployed bool
 	// Ending lists the components whose last files this gc run will delete, so that a preview can treat them as already gone.
 	Ending []string
 }
@@ -21,6 +24,29 @@ func (c Collection) selectsService(service string) bool {
 }
 
 func (c Collection) deletesAllUndeployedSnapshots() bool { return c.Keep != nil && *c.Keep == 0 }
+
+// NamesData reports whether the command asks for the deletion of the very data of its services. It does not if it names them only to choose among
+// their snapshots.
+func (c Collection) NamesData() bool {
+	return c.Undeployed || len(c.Services) > 0 && (c.deletesAllUndeployedSnapshots() || c.Keep == nil && !c.Strays)
+}
+
+// AwaitsDeployment reports whether the unused files that r describes are those on which the next deployment of the system's last files would start.
+// Only a command that NamesData deletes them. last is that of Garbage.
+func AwaitsDeployment(s *state.State, r state.InstanceSpec, last bool) bool {
+	record, _ := s.DataRecordOf(r.System, r.Service)
+	wasUnmanagedHere := func(o state.InstanceSpec) bool { return !o.Managed && o.Node == r.Node && o.Container == r.Container }
+	return (last || slices.ContainsFunc(record.Last, wasUnmanagedHere)) && s.MayBeDeployedAgain(r.CustodyKey())
+}
+
+// HasUndeployedData reports whether a service that is not deployed has left data.
+func HasUndeployedData(s *state.State, system, service string) bool {
+	record, _ := s.DataRecordOf(system, service)
+	for component := range s.Custody.Refs(state.CustodyKey(system, service, "")) {
+		return !isDeployed(s, component)
+	}
+	return slices.ContainsFunc(record.Last, func(r state.InstanceSpec) bool { return !r.Managed && types.Of(r.Spec.Type).Stateful })
+}
 
 // Erases reports whether gc deletes every snapshot of a component, even one that this run takes. Snapshots under the former name of data that is
 // still in use are kept, unless the user names that service.
@@ -49,7 +75,8 @@ func (c Collection) Forgets(s *state.State) (components []string) {
 		_, service, _ := state.SplitCustodyKey(component)
 		asked := c.selectsService(service) && (c.deletesAllUndeployedSnapshots() || len(c.Services) > 0)
 		ends := asked && s.IsLost(component) || c.selectsService(service) && s.IsOnlyStored(component)
-		if ends && !isDeployed(s, component) && !s.AwaitsConversion(component) {
+		isSpared := !c.NamesData() && s.MayBeDeployedAgain(component)
+		if ends && !isSpared && !isDeployed(s, component) && !s.AwaitsConversion(component) {
 			components = append(components, component)
 		}
 	}

@@ -210,6 +210,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	t.s.Gens = t.s.Gens.Set(SystemKey(g.System, g.Number), g)
 	intent.Last = g.Number
 	t.s.Intents = t.s.Intents.Set(SystemKey(intent.System, intent.Number), intent)
+	recordGeneration(t.s, g, intent)
 	openGeneration(t.s, b.System)
 	trimHistory(t.s, b.System)
 	return Result{Generation: g.Number, Intent: intent.Number}
@@ -390,6 +391,7 @@ func (t *tx) finish(c Finish) Result {
 		endGeneration(t.s, c.System, c.Generation, Settled)
 		finalizeIngresses(t.s, sys)
 		makeSecretsPermanent(t.s, in)
+		recordFiles(t.s, in)
 	}
 	in.Outcome, in.Reason, in.Next, in.Abort = c.Outcome, c.Reason, c.Next, ""
 	t.s.Intents = t.s.Intents.Set(SystemKey(in.System, in.Number), in)

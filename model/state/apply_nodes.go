@@ -71,6 +71,9 @@ func (t *tx) upgrade(c Upgrade) Result {
 		recordSettledGenerations(t.s)
 		markSwitchovers(t.s)
 	}
+	if t.s.Version < eighthRelease && c.Version >= eighthRelease {
+		fillDataRecords(t.s)
+	}
 	t.s.Version = c.Version
 	backfillSnapshotVolumes(t.s, "")
 	return Result{}

@@ -208,6 +208,8 @@ type Begin struct {
 	AcceptsExits bool `cbor:"35,keyasint,omitempty" json:",omitempty"`
 	// VolumeNames are those of the new intent's Source. Since Version 25.
 	VolumeNames VolumeNames `cbor:"33,keyasint,omitempty" json:",omitempty"`
+	// Declared is that of the new intent's Source. Since Version 26.
+	Declared []string `cbor:"50,keyasint,omitempty" json:",omitempty"`
 	// StopTimeout is that of the generation. Since Version 25.
 	StopTimeout time.Duration `cbor:"80,keyasint,omitempty" json:",omitempty"`
 }

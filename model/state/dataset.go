@@ -30,31 +30,49 @@ func (s *State) DataSetIn(system, volume string) DataSet {
 	if volume == "" {
 		return DataSet{System: system}
 	}
-	recorded, names := map[string]bool{}, map[string]bool{}
-	for component := range s.Custody.Refs(system + "/") {
-		recorded[component] = true
+	if s.Version < eighthRelease {
+		return DataSet{System: system, Volume: volume, Names: s.searchNamesOfVolume(system, volume)}
 	}
-	for component := range s.Keys.Refs(system + "/") { // encryption keys outlive the snapshots, because backups need them
-		recorded[component] = true
+	own := CustodyKey(system, volume, volumeContainer)
+	names := slices.Clone(s.DataRecords.At(dataRecordKey(system, volume)).Servers)
+	isOwner := func(r Instance) bool { return r.Managed && r.CustodyKey() == own }
+	if s.Custody.Has(own) || s.Keys.Has(own) || hasRows(s.Snapshots, own) || slices.ContainsFunc(s.ServiceInstances(system, volume), isOwner) {
+		names = append(names, own)
 	}
+	slices.Sort(names)
+	return DataSet{System: system, Volume: volume, Names: names}
+}
+
+// searchNamesOfVolume returns DataSet.Names in a State that has no DataRecords.
+func (s *State) searchNamesOfVolume(system, volume string) []string {
+	names := slices.DeleteFunc(s.knownComponents(system), func(component string) bool { return s.sharedVolumeOf(component) != volume })
 	for _, x := range s.Snapshots.Refs(system + "/") {
 		if x.Volume == volume {
-			names[x.CustodyKey()] = true
-		} else if x.Service == volume || x.Container == imageServerContainer {
-			recorded[x.CustodyKey()] = true
+			names = append(names, x.CustodyKey())
 		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// knownComponents returns the sorted components of a system that have an instance, data, a snapshot or a key.
+func (s *State) knownComponents(system string) []string {
+	known := map[string]bool{}
+	for component := range s.Custody.Refs(system + "/") {
+		known[component] = true
+	}
+	for component := range s.Keys.Refs(system + "/") { // encryption keys outlive the snapshots, because backups need them
+		known[component] = true
+	}
+	for _, x := range s.Snapshots.Refs(system + "/") {
+		known[x.CustodyKey()] = true
 	}
 	for r := range s.SystemRefs(system) {
 		if r.Managed {
-			recorded[r.CustodyKey()] = true
+			known[r.CustodyKey()] = true
 		}
 	}
-	for component := range recorded {
-		if s.sharedVolumeOf(component) == volume {
-			names[component] = true
-		}
-	}
-	return DataSet{System: system, Volume: volume, Names: SortedKeys(names)}
+	return SortedKeys(known)
 }
 
 // FormerNames returns the other component names of the same data set. For a former name, the result includes the current name.
@@ -130,7 +148,15 @@ func (s *State) sharedVolumeOf(component string) string {
 	if last, ok := s.lastSnapshot(component, func(x Snapshot) bool { return x.Volume != "" }); ok {
 		return last.Volume
 	}
-	return s.sharedVolumeFromOldGenerations(component)
+	if s.Version < eighthRelease {
+		return s.sharedVolumeFromOldGenerations(component)
+	}
+	for volume, record := range s.DataRecordsOf(system) {
+		if slices.Contains(record.Servers, component) {
+			return volume
+		}
+	}
+	return ""
 }
 
 // sharedVolumeFromOldGenerations finds the shared volume of a database server that appears only in earlier generations of its system.

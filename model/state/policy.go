@@ -21,6 +21,9 @@ type Source struct {
 
 	// VolumeNames has Docker's names for the named volumes of a Compose project. Since Version 25.
 	VolumeNames VolumeNames `cbor:"7,keyasint,omitempty" json:"volume_names,omitempty"`
+	// Declared has the sorted names of the model's services, and of the services and named volumes that the files of a Compose project have
+	// besides, as in a profile that is not enabled. It is nil if that is not known. Since Version 26.
+	Declared []string `cbor:"10,keyasint,omitempty" json:"declared,omitempty"`
 }
 
 // PortAssign says how a port gets its number.

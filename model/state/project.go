@@ -60,6 +60,8 @@ type SetProject struct {
 	Format SourceFormat `cbor:"6,keyasint,omitzero" json:",omitzero"`
 	// VolumeNames replaces Source.VolumeNames. Since Version 25.
 	VolumeNames VolumeNames `cbor:"7,keyasint,omitempty" json:",omitempty"`
+	// Declared replaces Source.Declared. Since Version 26.
+	Declared []string `cbor:"10,keyasint,omitempty" json:",omitempty"`
 }
 
 func (SetProject) command() {}
@@ -78,11 +80,12 @@ func (t *tx) setComposeProjectFiles(c SetProject) Result {
 		return refuse(ErrStale, "%s", why)
 	}
 	in.Source.Project = c.Project
-	in.Source.VolumeNames = c.VolumeNames
+	in.Source.VolumeNames, in.Source.Declared = c.VolumeNames, c.Declared
 	in.Source.Images = c.Images
 	in.Source.Labels = c.Labels
 	in.Source.Format = cmp.Or(c.Format, in.Source.Format)
 	t.s.Intents = t.s.Intents.Set(SystemKey(in.System, in.Number), in)
+	recordFiles(t.s, in)
 	return Result{}
 }
 
@@ -94,7 +97,7 @@ func withComposeProjectFields(s *State, in Intent, p Pending) Intent {
 	in.Source.Format = p.Begin.Format
 	in.Source.Project = p.Begin.Project
 	in.Source.Labels = p.Begin.Labels
-	in.Source.VolumeNames = p.Begin.VolumeNames
+	in.Source.VolumeNames, in.Source.Declared = p.Begin.VolumeNames, p.Begin.Declared
 	in.KeepsRunning, in.AcceptsExits = p.Begin.KeepsRunning, p.Begin.AcceptsExits
 	for _, part := range p.Parts {
 		for key, image := range part.Images {

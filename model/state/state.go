@@ -57,6 +57,7 @@ type State struct {
 	Mounts       Table[Mount]       // by the key of a volume's custody, since Version 25
 	OneOffs      Table[OneOff]      // by InstanceKey, since Version 25
 	Previews     Table[Preview]     // by system, since Version 25
+	DataRecords  Table[DataRecord]  // by system/service, since Version 26
 	KnownPorts   Table[KnownPort]   // by KnownPort.Key, since Version 18
 
 	Numbers    Table[string]   // index: Reservation.portNumberIndexKey -> Reservation.Key

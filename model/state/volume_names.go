@@ -1,9 +1,6 @@
 package state
 
-import (
-	"maps"
-	"strings"
-)
+import "strings"
 
 // Docker identifies a volume by one name on the whole machine, so all who use that name get the same data. Here each system has its own volumes.
 // A second use of a name would get other data than its author expects, so it is refused.
@@ -33,11 +30,13 @@ type VolumeConflict struct {
 	IsUndeployed bool
 }
 
-// VolumeNamesOf returns the newest name of each volume in a system's history.
+// VolumeNamesOf returns the newest name of each volume of a system.
 func VolumeNamesOf(s *State, system string) VolumeNames {
 	names := VolumeNames{}
-	for _, in := range s.Intents.Prefix(system + "/") { // the oldest comes first
-		maps.Copy(names, in.Source.VolumeNames)
+	for volume, record := range s.DataRecordsOf(system) {
+		if record.Name != (VolumeName{}) {
+			names[volume] = record.Name
+		}
 	}
 	return names
 }
@@ -45,6 +44,9 @@ func VolumeNamesOf(s *State, system string) VolumeNames {
 // FindVolumeConflict checks the names that a deployment gives to a system's volumes. An existing volume may always keep its name, so that systems
 // which already share one can be updated.
 func FindVolumeConflict(s *State, system string, wanted VolumeNames) (VolumeConflict, bool) {
+	if len(wanted) == 0 {
+		return VolumeConflict{}, false
+	}
 	existing, recorded := ExistingVolumes(s, system), VolumeNamesOf(s, system)
 	for _, volume := range SortedKeys(wanted) {
 		name := wanted[volume]

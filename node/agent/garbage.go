@@ -24,9 +24,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/monitor/disk"
 )
 
-// States are deleted only on an operator's request. Garbage is an old copy that a move left behind, or the state of an undeployed service,
-// of which a last snapshot is kept. Each node deletes what its own modules have marked. The last state of a service is given up in the log
-// before its files go. So a concurrent deployment gets the whole state or none.
+// States are deleted only on an operator's request. Garbage is an old copy that a move left behind, or the state of an undeployed service
+// that the request names or the system's files have lost. Of that a last snapshot is kept. Each node deletes what its own modules
+// have marked. The last state of a service is given up in the log before its files go. So a concurrent deployment gets the whole state or none.
 
 // Garbage deletes the states that no service on this node needs any more.
 type Garbage struct {
@@ -80,6 +80,9 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 			if g.instances.isMirrorUnavailable(r) {
 				reason = errMirrorUnavailable.Error()
 			}
+			if !namesData(req) && snapshots.AwaitsDeployment(s, r, last) {
+				reason = whySpared(r)
+			}
 			if reason != "" {
 				kept = append(kept, api.KeptCopy{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: reason})
 				continue
@@ -101,7 +104,7 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 				c.Error = "the damaged data is not in any snapshot: isonomia gc --strays deletes it"
 			} else if !req.DryRun {
 				t := g.instances.targetIn(mod, r, in)
-				err := g.deleteState(ctx, t, deletion{evenDamaged: damaged != "" && req.Strays})
+				err := g.deleteState(ctx, t, deletion{evenDamaged: damaged != "" && req.Strays, unnamed: !namesData(req)})
 				if reason, isKept := errors.AsType[keptError](err); isKept {
 					kept = append(kept, api.KeptCopy{Service: r.Service, Container: r.Container, Node: g.cfg.Name, Why: string(reason)})
 					continue
@@ -117,6 +120,14 @@ func (g *Garbage) Run(ctx context.Context, req api.GCRequest) (out []api.Collect
 	g.deleteWithoutRoom(ctx, req, unsaved, out)
 	unmanaged, keptUnmanaged := g.unmanagedVolumes(s, req, managed)
 	return slices.Concat(out, unmanaged, g.layersLeftByMoves(s, req), g.leftovers(req), g.deleteDamagedMirrors(req), g.replaced(ctx, req)), append(kept, keptUnmanaged...), nil
+}
+
+func namesData(req api.GCRequest) bool {
+	return snapshots.Collection{Services: req.Services, Keep: req.Keep, Strays: req.Strays, Undeployed: req.Undeployed}.NamesData()
+}
+
+func whySpared(r state.InstanceSpec) string {
+	return "it is not deployed now, but a later deployment may need it. To delete it: isonomia gc --service " + r.Service
 }
 
 // probePatience allows for a slow line and a busy node.
@@ -246,10 +257,11 @@ func (g *Garbage) ownerOf(in activate.Instance) (r state.InstanceSpec, ok bool) 
 	return r, err == nil && two && service == in.Service && system != ".."
 }
 
-// deletion says for which reasons a state may go without a snapshot.
+// deletion says on which terms a state may go.
 type deletion struct {
 	evenDamaged bool // it is an old copy that cannot be dumped
 	unsaved     bool // its last snapshot does not fit on the disk, and is not tried again
+	unnamed     bool // the request does not name it, so it stays if a deployment may need it
 }
 
 // keptError is a result of reconcile.WhyKept. It can change during one gc, because the other nodes delete their data at the same time.
@@ -271,6 +283,9 @@ func (g *Garbage) deleteState(ctx context.Context, t data.Target, how deletion) 
 	why, last := reconcile.GarbageCopy(s, t.Spec)
 	if why == "" {
 		return errors.New("the data is needed again, so it was not deleted")
+	}
+	if how.unnamed && snapshots.AwaitsDeployment(s, t.Spec, last) {
+		return keptError(whySpared(t.Spec))
 	}
 	if reason := reconcile.WhyKept(s, t.Spec, g.prober(ctx)); reason != "" {
 		return keptError(reason)

@@ -43,10 +43,10 @@ func (g *Garbage) deleteWithoutRoom(ctx context.Context, req api.GCRequest, all 
 		}
 		err := errNoRoomForLastSnapshot
 		if n > 0 {
-			err = g.deleteState(ctx, d.Target, deletion{})
+			err = g.deleteState(ctx, d.Target, deletion{unnamed: !namesData(req)})
 		}
 		if c.Unsaved = errors.Is(err, errNoRoomForLastSnapshot); c.Unsaved {
-			err = g.deleteState(ctx, d.Target, deletion{unsaved: true})
+			err = g.deleteState(ctx, d.Target, deletion{unsaved: true, unnamed: !namesData(req)})
 		}
 		c.Error = ""
 		*c = deleteUnlessDryRun(req, *c, func() error { return err })

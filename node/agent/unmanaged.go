@@ -27,7 +27,10 @@ func (g *Garbage) unmanagedVolumes(s *state.State, req api.GCRequest, managed []
 			continue
 		}
 		c := api.CollectedState{Service: r.Service, Container: unmanagedVolumesKind, Node: g.cfg.Name, Why: "these anonymous volumes are not used any more, and are in no snapshot"}
+		isNamed := req.Undeployed || len(req.Services) > 0
 		switch {
+		case !isNamed && snapshots.AwaitsDeployment(s, r, false):
+			kept = append(kept, api.KeptCopy{Service: c.Service, Container: c.Container, Node: c.Node, Why: whySpared(r) + " --strays"})
 		case !req.Undeployed && !req.Strays:
 			kept = append(kept, api.KeptCopy{Service: c.Service, Container: c.Container, Node: c.Node, Why: c.Why + "; isonomia gc --strays deletes them"})
 		case req.Planned.Allows(c):

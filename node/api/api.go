@@ -417,7 +417,8 @@ type PlanRequest struct {
 	MergedWith *uint64 `json:"merged_with,omitempty"`
 	// WithState makes a rollback bring back the data of the changed services, too.
 	WithState bool `json:"with_state,omitempty"`
-	// AbandonVolumes lets a deploy or a rollback go on although a service would no longer see the data in one of its volumes.
+	// AbandonVolumes lets a deploy or a rollback go on although a service would no longer see the data in one of its volumes,
+	// or would start without the data that it had under another name.
 	AbandonVolumes bool `json:"abandon_volumes,omitempty"`
 	// Node is where a restore places the service, and Snapshot the number of its snapshot; 0: the newest. A restart is on that node only; "" means
 	// everywhere.
@@ -455,6 +456,9 @@ type PlanRequest struct {
 	// VolumeNames has Docker's names for the named volumes of that project, by service. If another volume has one of the names, the error has
 	// CodeConflict, and the service in Where.
 	VolumeNames map[string]VolumeName `json:"volume_names,omitempty"`
+	// Declared has the model's names for all services and named volumes in the files of that project, even if they are not deployed. gc spares their
+	// data. If it is empty, gc spares all data that it has spared before.
+	Declared []string `json:"declared,omitempty"`
 	// Images describes those of Packages that are container images, under the same keys.
 	Images map[string]ImageVersion `json:"images,omitempty"`
 	// Labels has the Instance.Label of the volumes and mounts of a Compose project, by service.

@@ -45,6 +45,9 @@ func (n *Deployer) checkPlan(ctx context.Context, s *state.State, req api.PlanRe
 	if err := n.checkHostPathMoves(ctx, s, req, p); err != nil {
 		return err
 	}
+	if err := n.checkNoDataLeftByRename(ctx, s, req, u); err != nil {
+		return err
+	}
 	return n.checkNoVolumeDataAbandoned(ctx, s, req, p)
 }
 
@@ -52,7 +55,7 @@ func (n *Deployer) checkPlan(ctx context.Context, s *state.State, req api.PlanRe
 // or while a volume was empty. The leader does not check, since it may lack the packages.
 func (n *Deployer) recheckPlanAtDeploy(ctx context.Context, req api.DeployRequest, schemas map[string]state.Schema, authorize Authorizer) error {
 	system, kind := cluster.SystemOf(req.System), cmp.Or(req.Kind, state.KindDeploy)
-	mayLoseData, limited := !req.AbandonVolumes && plan.HadImages(n.Cluster.Raft.State(), system), !access.IsAdmin(ctx, n.Cluster.Raft.State())
+	mayLoseData, limited := !req.AbandonVolumes && plan.MayHaveData(n.Cluster.Raft.State(), system), !access.IsAdmin(ctx, n.Cluster.Raft.State())
 	if kind != state.KindDeploy && kind != state.KindRollback || !mayLoseData && !limited {
 		return nil
 	}

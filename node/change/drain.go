@@ -133,8 +133,8 @@ func (n *Nodes) storeUnused(ctx context.Context, name string) error {
 		system, service, _ := state.SplitCustodyKey(component)
 		stays := &api.Error{Code: api.CodeConflict, Where: service,
 			Message: fmt.Sprintf("node %s cannot leave: it has the data of %s (system %s), which is not deployed", node.Name, service, system),
-			Hint: fmt.Sprintf("Deploy the service again, so that its data moves to another node. Or delete the data with isonomia gc --system %s, which keeps a last snapshot. "+
-				"Then repeat isonomia leave %s; the node stays drained.", system, node.Name)}
+			Hint: fmt.Sprintf("Deploy the service again, so that its data moves to another node. Or delete the data with isonomia gc --system %s --service %s, which keeps a last snapshot. "+
+				"Then repeat isonomia leave %s; the node stays drained.", system, service, node.Name)}
 		if !s.CanStoreUnused(component) {
 			return stays
 		}

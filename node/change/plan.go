@@ -122,6 +122,11 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	if d.Source.VolumeNames, err = volumeNamesOfDeploy(s, system, model, req); err != nil {
 		return change{}, err
 	}
+	if s.IsUpgraded() { // a node of the latest release cannot read the field
+		if d.Source.Declared, err = declaredByDeploy(model, req); err != nil {
+			return change{}, err
+		}
+	}
 	imports, err := timelines.ImportReturns(s, system, model, req.Imports)
 	if err != nil {
 		return change{}, &api.Error{Code: api.CodeConflict, Message: err.Error(), Hint: "Run the command again."}

@@ -145,7 +145,8 @@ func (n *Deployer) updateComposeProject(ctx context.Context, s *state.State, req
 	if err != nil || bytes.Equal(sealed, in.Source.Project) && maps.Equal(source.VolumeNames, in.Source.VolumeNames) {
 		return err
 	}
-	update := state.SetProject{System: system, Intent: in.Number, Project: sealed, Images: source.Images, Labels: source.Labels, VolumeNames: source.VolumeNames, Format: source.Format}
+	update := state.SetProject{System: system, Intent: in.Number, Project: sealed, Images: source.Images, Labels: source.Labels, VolumeNames: source.VolumeNames,
+		Format: source.Format, Declared: source.Declared}
 	res, err := n.proposeAll(ctx, []state.Command{update})
 	if err != nil {
 		return err

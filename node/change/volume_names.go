@@ -2,8 +2,11 @@ package change
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
@@ -38,6 +41,18 @@ func volumeNamesOfDeploy(s *state.State, system string, model *config.Model, req
 		return nil, volumeConflictError(system, conflict, label.Set{Services: req.Labels})
 	}
 	return names, nil
+}
+
+// declaredByDeploy returns state.Source.Declared. The model of a Compose project does not show what else its files name, so that takes the client's word.
+func declaredByDeploy(model *config.Model, req api.PlanRequest) ([]string, error) {
+	if size := len(strings.Join(req.Declared, " ")); size > diff.PartBytes {
+		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the names of the project's services and volumes take %d bytes, but at most %d are allowed", size, diff.PartBytes),
+			Hint: "Split the project."}
+	}
+	if req.Language == string(state.LanguageCompose) && len(req.Declared) == 0 {
+		return nil, nil
+	}
+	return plan.Declared(model, req.Declared), nil
 }
 
 func volumeConflictError(system string, c state.VolumeConflict, labels label.Set) error {

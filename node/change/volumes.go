@@ -29,12 +29,7 @@ func (n *Deployer) checkNoVolumeDataAbandoned(ctx context.Context, s *state.Stat
 	}
 	shared := plan.SharedMounts(p, s)
 	for _, c := range changes {
-		was, oldErr := n.volumesOf(ctx, c.Old.Spec)
-		now, err := n.volumesOf(ctx, c.New.Spec)
-		if err = cmp.Or(err, oldErr); err != nil { // only warn, because an image that is lost must not block its own replacement
-			p.Warnings = append(p.Warnings, fmt.Sprintf("it is not known whether %s keeps its volumes: %v", c.New.Service, err))
-			continue
-		}
+		was, now := n.volumesBeforeAndAfter(ctx, s, p, c)
 		if c.New.Replicates && !c.Old.Replicates {
 			was, now = volumesToCompareForReplicas(was, now)
 		}
@@ -83,7 +78,32 @@ func obstacleToAnonymousVolumes(s *state.State, p *diff.Plan, c plan.ImageChange
 	return ""
 }
 
-func (n *Deployer) volumesOf(ctx context.Context, spec state.Spec) ([]state.Bind, error) {
+// volumesBeforeAndAfter returns the volumes of both instances. An image that is lost must not block its own replacement, so it is assumed to have
+// declared the same volumes as the new one.
+func (n *Deployer) volumesBeforeAndAfter(ctx context.Context, s *state.State, p *diff.Plan, c plan.ImageChange) (was, now []state.Bind) {
+	next, err := n.volumesOfImage(ctx, c.New.Spec)
+	old, oldErr := n.volumesOfImage(ctx, c.Old.Spec)
+	if oldErr != nil {
+		old = next
+	}
+	hasOwnData := s.Custody.Has(c.Old.CustodyKey()) || len(s.ServiceInstances(p.System, c.Old.Service)) > 0
+	if err != nil || oldErr != nil && hasOwnData {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("it is not known whether %s keeps its volumes: %v", c.New.Service, cmp.Or(err, oldErr)))
+	}
+	if err != nil {
+		return nil, nil
+	}
+	was, now = volumes.Of(c.Old.Spec.Launch, old), volumes.Of(c.New.Spec.Launch, next)
+	for _, all := range [][]state.Bind{was, now} {
+		for i := range all {
+			all[i].Revision = "" // an edit of the project's files changes no mount
+		}
+	}
+	return was, now
+}
+
+// volumesOfImage returns the paths that an image declares as volumes.
+func (n *Deployer) volumesOfImage(ctx context.Context, spec state.Spec) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, DeployedPackageTimeout+n.Cluster.Raft.Slack())
 	defer cancel()
 	files, err := n.Content.Files(ctx, spec.Package)
@@ -100,11 +120,7 @@ func (n *Deployer) volumesOf(ctx context.Context, spec state.Spec) ([]state.Bind
 		return nil, err
 	}
 	c, err := image.Parse(raw)
-	all := volumes.Of(spec.Launch, c.Volumes)
-	for i := range all {
-		all[i].Revision = "" // an edit of the project's files changes no mount
-	}
-	return all, err
+	return c.Volumes, err
 }
 
 // fetchOrphanedVolumes asks the data's node which volumes a change would leave behind. Without an answer, every volume is assumed to have data.

@@ -72,7 +72,7 @@ func (c *Client) awaitDataDeletion(ctx context.Context, d *Deployment) (*api.GC,
 		gc, err = c.API.GC(ctx, d.gcRequest)
 	}
 	if err != nil {
-		return nil, cmp.Or(ctx.Err(), amendError(err, "", "everything is stopped; isonomia gc deletes the data"))
+		return nil, cmp.Or(ctx.Err(), amendError(err, "", "everything is stopped; to delete the data, run the command again"))
 	}
 	return &gc, phrase.NotDeleted(gc)
 }

@@ -14,7 +14,7 @@ func (p *preparation) nameVolumes(ctx context.Context) error {
 	if project == nil {
 		return nil
 	}
-	p.change.Request.VolumeNames = project.DockerVolumeNames()
+	p.change.Request.VolumeNames, p.change.Request.Declared = project.DockerVolumeNames(), project.Declared()
 	if !project.AddsVolumeWithChosenName() {
 		return nil
 	}

@@ -9,16 +9,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
-// Labels returns the names that a system's Compose file uses for its services and volumes. Earlier deployments count too, because a volume's data and
-// snapshots outlive it. planned are sources that are not deployed yet.
+// Labels returns the names that a system's Compose file uses for its services and volumes. That includes the volumes of earlier deployments,
+// because their data and snapshots outlive them. planned are sources that are not deployed yet.
 func Labels(s *state.State, system string, planned ...state.Source) label.Set {
 	var labels label.Set
-	for number := s.Systems.At(system).Intent; ; number-- {
-		in, kept := s.Intent(system, number)
-		if !kept || isHCLSource(in.Source) {
-			break
+	if last, _ := query.LastModel(s, system); !isHCLSource(last.Source) {
+		recorded := map[string]string{}
+		for service, record := range s.DataRecordsOf(system) {
+			if record.Label != "" {
+				recorded[service] = record.Label
+			}
 		}
-		labels = labelsOf(in.Source).With(labels)
+		if len(recorded) > 0 {
+			labels = label.Set{Compose: true, Services: recorded}
+		}
+		labels = labels.With(labelsOf(last.Source))
 	}
 	for _, source := range planned {
 		if isHCLSource(source) {

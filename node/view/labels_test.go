@@ -12,7 +12,7 @@ import (
 func TestMarkedFieldsOfAnswersArePrepared(t *testing.T) {
 	s := &state.State{}
 	s.Systems = s.Systems.Set("wiki", state.System{Intent: 1})
-	s.Intents = s.Intents.Set(state.SystemKey("wiki", 1), state.Intent{Source: state.Source{Files: map[string][]byte{api.ComposeModelFile: nil},
+	s.Intents = s.Intents.Set(state.SystemKey("wiki", 1), state.Intent{System: "wiki", Source: state.Source{Files: map[string][]byte{api.ComposeModelFile: nil},
 		Labels: map[string]string{"volume-db": "volume db"}}})
 	taken := &api.SnapshotTaken{With: []api.SnapshotTaken{{Warnings: []string{"volume-db is large"}}}}
 	if got := view.PrepareAnswer(s, "wiki", taken).(*api.SnapshotTaken); got.With[0].Warnings[0] != "volume db is large" || taken.With[0].Warnings[0] != "volume-db is large" {
@@ -46,7 +46,7 @@ func TestLabelsOutliveDeployments(t *testing.T) {
 		s := &state.State{}
 		for i, source := range c.deployed {
 			number := uint64(i + 1)
-			s.Intents = s.Intents.Set(state.SystemKey("wiki", number), state.Intent{Source: source})
+			s.Intents = s.Intents.Set(state.SystemKey("wiki", number), state.Intent{System: "wiki", Source: source})
 			s.Systems = s.Systems.Set("wiki", state.System{Intent: number})
 		}
 		if got := view.Labels(s, "wiki", c.planned...); !maps.Equal(got.Services, c.want) || got.Compose != (c.want != nil) {

@@ -55,6 +55,7 @@ var tables = []table{
 	tableOf(36, "mounts", func(s *state.State) *state.Table[state.Mount] { return &s.Mounts }),
 	tableOf(37, "one-offs", func(s *state.State) *state.Table[state.OneOff] { return &s.OneOffs }),
 	tableOf(38, "previews", func(s *state.State) *state.Table[state.Preview] { return &s.Previews }),
+	tableOf(39, "data-records", func(s *state.State) *state.Table[state.DataRecord] { return &s.DataRecords }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {

@@ -553,7 +553,7 @@ func (p Plan) Commands(pr Draft) []state.Command {
 		Ending: pr.Ending, Reason: pr.Reason, Failed: pr.Failed, Moves: p.Moves, Scaled: pr.Scaled, Transplant: pr.Source.Transplant,
 		WithdrawsSecrets: pr.WithdrawsSecrets, RestoresSecrets: pr.RestoresSecrets, KeepsRunning: pr.KeepsRunning, Restores: pr.Restores,
 		Switchover: pr.Switchover, StopTimeout: pr.StopTimeout, ForOneOff: pr.ForOneOff, AcceptsExits: pr.AcceptsExits,
-		Format: pr.Source.Format, Project: pr.Source.Project, Labels: pr.Source.Labels, VolumeNames: pr.Source.VolumeNames}
+		Format: pr.Source.Format, Project: pr.Source.Project, Labels: pr.Source.Labels, VolumeNames: pr.Source.VolumeNames, Declared: pr.Source.Declared}
 	s := planPartSplitter{id: pr.ID, cur: state.Part{Proposal: pr.ID}}
 	s.addPlanChanges(p)
 	s.addIngressChanges(p)

@@ -1,6 +1,9 @@
 package compose
 
 import (
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
@@ -22,6 +25,22 @@ func (m *Model) DockerVolumeNames() map[string]api.VolumeName {
 		}
 	}
 	return names
+}
+
+// Declared returns api.PlanRequest.Declared.
+func (m *Model) Declared() []string {
+	p := m.project
+	names := slices.Concat(p.withoutReplicas, ServiceNames(state.SortedKeys(p.spec.AllServices())))
+	for key := range p.spec.Volumes {
+		names = append(names, toValidModelName(namedVolumePrefix+key))
+	}
+	for service, written := range p.deployed.Labels { // a volume whose name is ambiguous has a suffix
+		if _, isDeclared := p.volumeKey(service, written); isDeclared {
+			names = append(names, service)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // AddsVolumeWithChosenName reports whether the deployment adds a volume that is external, or has another name than its default one.

@@ -259,6 +259,11 @@ func (r *remover) allVolumes() []string {
 			names[s.DataVolume()] = true
 		}
 	}
+	for name, written := range r.labels { // data stays for longer than its deployment is in the history
+		if r.known[name] == nil && strings.HasPrefix(written, label.Volume("")) {
+			names[name] = true
+		}
+	}
 	return state.SortedKeys(names)
 }
 

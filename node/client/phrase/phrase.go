@@ -31,7 +31,7 @@ func NotRunning(s api.Status, now time.Time) (lines []string) {
 func NotDeleted(gc api.GC) error {
 	for _, s := range gc.States {
 		if s.Error != "" {
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the data of %s on %s was not deleted: %s", s.Service, s.Node, s.Error), Hint: "To try again: isonomia gc"}
+			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the data of %s on %s was not deleted: %s", s.Service, s.Node, s.Error), Hint: "To try again, repeat the command."}
 		}
 	}
 	for _, l := range gc.Logs {

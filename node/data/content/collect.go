@@ -129,6 +129,13 @@ func neededPackages(s *state.State) map[string]bool {
 	for _, m := range s.Mounts.All() {
 		trees[m.Package] = true
 	}
+	for _, record := range s.DataRecords.All() {
+		for _, r := range record.Last {
+			if r.Spec.Launch.Image && s.Custody.Has(r.CustodyKey()) { // only its image says at which paths the service had its own data
+				addPackages(trees, r.Spec)
+			}
+		}
+	}
 	for _, p := range s.Pending.All() {
 		for _, part := range p.Parts {
 			packages(part.Packages)

@@ -61,7 +61,7 @@ func (n *Collector) Collect(ctx context.Context, req api.GCRequest) (api.GC, err
 	if err := CheckServicesKnown(n.Cluster.State(), req, out); err != nil && !req.Undeployed && len(out.Unreached) == 0 {
 		return api.GC{}, err
 	}
-	asked := snapshots.Collection{System: req.System, Services: req.Services, Keep: req.Keep, Strays: req.Strays}
+	asked := snapshots.Collection{System: req.System, Services: req.Services, Keep: req.Keep, Strays: req.Strays, Undeployed: req.Undeployed}
 	out.States = append(out.States, n.forgetLost(ctx, req, asked)...)
 	if req.Undeployed {
 		if err := n.discardRest(ctx, req, &out, unreached); err != nil {
