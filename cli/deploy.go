@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
@@ -85,6 +86,7 @@ func (op *operation) deployFlags(cmd *cobra.Command) {
 	op.flags(cmd)
 	addDeployOptionFlags(cmd, &op.options)
 	op.volumesFlag(cmd)
+	cmd.Flags().BoolVar(&op.req.NoSnapshot, "no-snapshot", false, "start a new image or package even if the data that it can change gets no snapshot first")
 	cmd.Flags().BoolVar(&op.replace, "replace", false, "replace the services that are deployed under this name, even if the new files seem unrelated to them")
 }
 
@@ -364,6 +366,9 @@ func (op *operation) review(_ context.Context, plan api.Plan) error {
 
 // consent asks whether to apply the plan that review has shown.
 func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Plan) error {
+	if err := op.confirmWithoutSnapshots(ctx, ch, plan); err != nil {
+		return err
+	}
 	others := ch.Others(plan)
 	switch {
 	case op.asksOnlyIfItCan && op.cannotAsk() && !op.yes:
@@ -381,6 +386,20 @@ func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Pl
 		question = fmt.Sprintf("Undeploy, and delete the current data of %s? %s", op.whoseDataIsDeleted(), op.describeLastSnapshot(ctx))
 	}
 	return op.confirm(ctx, question)
+}
+
+// confirmWithoutSnapshots asks whether to deploy a new version whose snapshots cannot be taken. --yes does not decide that.
+func (op *operation) confirmWithoutSnapshots(ctx context.Context, ch *client.Change, plan api.Plan) error {
+	if len(plan.MissingSnapshots) == 0 {
+		return nil
+	}
+	names := oneLine(strings.Join(plan.MissingSnapshots, ", "))
+	if op.yes || op.cannotAsk() {
+		return &api.Error{Code: api.CodeConflict, Message: "nothing was changed: the new version needs a snapshot of " + names + ", which cannot be taken",
+			Hint: "Remove the cause that the plan names. " + timelines.ChoicesWithoutSnapshot(ch.Request.Project != nil) + "."}
+	}
+	ch.Request.NoSnapshot = true // if the answer is yes
+	return op.confirm(ctx, "If the new version damages the data of "+names+", there is no way back. Go on without a snapshot?")
 }
 
 // addDeployOptionFlags adds the deploy flags to cmd. Their defaults depend on o.LikeUp.

@@ -55,7 +55,7 @@ func (op *operation) readModel(ctx context.Context, dir string) (err error) {
 	if op.prepared, err = op.workflow().Prepare(ctx, dir, op.deployOptions(ctx, dir)); err != nil {
 		return err
 	}
-	op.prepared.Request.AbandonVolumes, op.prepared.Request.StopTimeout = op.req.AbandonVolumes, op.req.StopTimeout
+	op.prepared.Request.AbandonVolumes, op.prepared.Request.NoSnapshot, op.prepared.Request.StopTimeout = op.req.AbandonVolumes, op.req.NoSnapshot, op.req.StopTimeout
 	op.req = op.prepared.Request
 	return nil
 }

@@ -19,11 +19,8 @@ func RequiredSnapshot() Allowance { return Allowance{Pause: LongestPause, Requir
 // DefaultCopy returns the time limits for the hourly snapshot that is stored on a second node.
 func DefaultCopy() Allowance { return Allowance{Pause: LongestPause} }
 
-// BeforeNewProgram returns the time limits for the automatic snapshot before a new image or package, which may migrate the data.
-func BeforeNewProgram() Allowance { return Allowance{Pause: LongestPause, Delay: 15 * time.Minute} }
-
-// BeforeOtherChange returns the time limits for the automatic snapshot before a rollback, or before an update that keeps the image or package.
-func BeforeOtherChange() Allowance { return Allowance{Pause: time.Second, Delay: 10 * time.Second} }
+// OptionalBeforeUpdate returns the time limits for the automatic snapshot before a rollback, or before an update that keeps the image or package.
+func OptionalBeforeUpdate() Allowance { return Allowance{Pause: time.Second, Delay: 10 * time.Second} }
 
 // Forecast estimates the time and disk space that the next snapshot of a service's data will take.
 type Forecast struct {

@@ -43,7 +43,7 @@ func TestSnapshotBeforeUpdateIsForecast(t *testing.T) {
 		"a setting, little data": {"one", "", budget.Forecast{}, ""},
 		"a setting, a busy file": {"one", "", busy, "photos gets no snapshot before this update: the programs that use the data would be paused for about 5s, while the snapshot reads 5.0 GiB of files that they are writing. No earlier snapshot exists"},
 		"an image, a busy file":  {"two", "", busy, "photos gets a snapshot before this update. The snapshot takes about 5s, and pauses the programs that use the data for about 5s"},
-		"an image, no room":      {"two", "", full, "cannot be rolled back if the new version changes it: the snapshot would take 5.0 GiB of disk space, which is 1.0 GiB more than is available"},
+		"an image, no room":      {"two", "", full, "can change the data of photos, and no snapshot of that data can be taken first: the snapshot would take 5.0 GiB of disk space, which is 1.0 GiB more than is available"},
 		"required, a busy file":  {"one", "at_upgrade = true", busy, "photos gets a snapshot"},
 		"required, no room":      {"one", "at_upgrade = true", full, "this update will probably fail"},
 		"turned off":             {"two", "at_upgrade = false", full, ""},

@@ -135,8 +135,9 @@ func TestRollbackWithStateReturnsACarriedDatabase(t *testing.T) {
 		c, text := newPGCluster(t, 1), modeltest.CarriedDatabase(`settings = { work_mem = "`+string(digit)+`MB" }`)
 		c.Run(text)
 		before := c.S.Systems.At("default").Generation
+		c.Deploy(strings.NewReplacer(`["run"]`, `["damage"]`, "MB", "0MB").Replace(text))
 		c.AddSnapshot("db", state.Snapshot{ID: "before", Before: before + 1})
-		c.Run(strings.NewReplacer(`["run"]`, `["damage"]`, "MB", "0MB").Replace(text))
+		c.Settle()
 		if returns, lack := c.Back(before); len(returns) != 1 || returns[0].Snapshot != "before" || len(lack) > 0 {
 			t.Errorf("%c: returns %v, lacks %v", digit, returns, lack)
 		}

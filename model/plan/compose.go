@@ -680,7 +680,7 @@ func (c *composer) string(e hcl.Expression, sc config.Scope) string {
 }
 
 func (c *composer) manifest() diff.Manifest {
-	m := diff.Manifest{OfCompose: c.in.Model.IsCompose(), Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Notes: c.notes, Moved: c.moved, Placements: c.explained, Paths: c.paths}
+	m := diff.Manifest{ConnectsTo: connectionsOf(c.services), OfCompose: c.in.Model.IsCompose(), Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Notes: c.notes, Moved: c.moved, Placements: c.explained, Paths: c.paths}
 	var all []*state.InstanceSpec // the specs themselves are too large to be sorted
 	for _, byNode := range c.instances {
 		all = slices.AppendSeq(all, maps.Values(byNode))

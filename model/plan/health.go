@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -79,10 +80,10 @@ func wasNeverDeployed(s *state.State, system string) bool {
 }
 
 func canChangePersistentData(s *state.State, r state.InstanceSpec) bool {
-	hasData := func(r state.InstanceSpec) bool { return r.Managed || len(r.Spec.Launch.Writes()) > 0 }
-	return hasData(r) || len(query.StatesBehind(s, r)) > 0 || slices.ContainsFunc(r.DependsOn, func(on string) bool {
+	writes := func(r state.InstanceSpec) bool { return len(r.Spec.Launch.Writes()) > 0 } // also to host paths that get no snapshots
+	return writes(r) || timelines.ReachesData(s, r) || slices.ContainsFunc(r.DependsOn, func(on string) bool {
 		d, _ := s.Dependency(on)
-		return hasData(d.InstanceSpec) && !query.MountsReadOnly(r, d.InstanceSpec)
+		return writes(d.InstanceSpec)
 	})
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
-	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -206,8 +205,7 @@ func TestMoveWithoutReplicasIsASwitchover(t *testing.T) {
 	c.has("n1: n2")
 	c.Sync("n2")
 	c.has("n1: n2")
-	db, pg := c.Instance("db").InstanceSpec, c.Instance("pg").InstanceSpec
-	if query.Endangers(c.S, db, db) || query.Endangers(c.S, db, pg) || !query.Endangers(c.S, web.InstanceSpec, db) {
+	if len(c.S.UpdateUnderWay("default").Saved) > 0 {
 		t.Error("the wrong snapshots would be taken ahead")
 	}
 	c.Settle()

@@ -171,7 +171,7 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 	c.keepOwners()
 	c.setReservationProtocols(instances)
 	kept := slices.DeleteFunc(slices.Clone(parsed.Services), func(s *config.Service) bool { return slices.Contains(in.Excluded, s.Name) })
-	m := diff.Manifest{OfCompose: parsed.IsCompose(), Instances: instances, Policies: policies(kept), Returns: returns, Moves: parsed.Distribution.Moves}
+	m := diff.Manifest{ConnectsTo: connectionsOf(kept), OfCompose: parsed.IsCompose(), Instances: instances, Policies: policies(kept), Returns: returns, Moves: parsed.Distribution.Moves}
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
 	m.Digest = DigestInstances(instances, query.SortedValues(c.reserved))
 	diff.Publish(&m, ingressesWithoutExcluded(parsed, in.Excluded))

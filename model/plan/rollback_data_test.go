@@ -188,7 +188,7 @@ func (s *shopSite) workUntil(isDone func() bool) {
 func (s *shopSite) advance(r state.Instance) {
 	g, _ := s.S.Generation("default", s.generation())
 	switch {
-	case r.Phase == state.Planned && (g.Kind == state.KindDeploy || g.Kind == state.KindRollback) && len(r.Spec.Launch.Writes()) > 0:
+	case r.Phase == state.Planned && (g.Kind == state.KindDeploy || g.Kind == state.KindRollback):
 		s.saveAhead(r)
 	case r.Phase == state.Stopping && r.Service == "web" && s.happens("snapshot during the stop"):
 		s.snapshot("cache", 0)
@@ -202,14 +202,16 @@ func (s *shopSite) advance(r state.Instance) {
 	s.Advance(r)
 }
 
-// saveAhead takes the snapshots that the preparation of r waits for. Their group may include a volume that the update drops.
+// saveAhead takes the snapshots that the preparation of r waits for: a volume waits for its own, and a program for all.
 func (s *shopSite) saveAhead(r state.Instance) {
 	for _, volume := range shopVolumes {
-		isAsked := slices.Contains(r.Spec.Launch.Writes(), volume) || volume == "cache" && r.Service == "web"
+		saved, isEndangered := s.S.UpdateUnderWay("default").Saved[state.CustodyKey("default", volume, types.Volume)]
+		at := volumeInGeneration{volume, s.generation()}
+		_, wasTried := s.saved[at]
 		isActive := slices.ContainsFunc(s.S.ServiceInstances("default", volume), func(v state.Instance) bool { return v.Phase == state.Active })
-		_, isTaken := s.S.NewestSnapshot(state.CustodyKey("default", volume, types.Volume), func(x state.Snapshot) bool { return x.Before >= s.generation() })
-		if isAsked && isActive && s.custody(volume).Wanted == "" && !s.happens("skipped snapshot of "+volume) {
-			if s.saved[volumeInGeneration{volume, s.generation()}] = true; !isTaken {
+		isReadable := r.Service == volume && s.custody(volume).Node == r.Node || !r.Managed && isActive
+		if isEndangered && saved.Snapshot == 0 && isReadable && s.custody(volume).Wanted == "" && !wasTried {
+			if s.saved[at] = !s.happens("skipped snapshot of " + volume); s.saved[at] {
 				s.snapshot(volume, s.generation())
 			}
 		}
@@ -405,7 +407,7 @@ func TestRollbackOfAVolumeThatWasDropped(t *testing.T) {
 			s.up(shop{})
 			s.up(whole.edited("web", 2))
 			return 1
-		}, "[cache orders] [rows]"},
+		}, "[cache orders rows] []"},
 		"data that nothing has used since keeps its last writes": {[]string{"snapshot during the stop"}, func(s *shopSite) uint64 {
 			s.up(shop{})
 			return 1

@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -250,40 +249,6 @@ func (x *Stakes) scheduledCopyInterval(s *config.Service) (every time.Duration, 
 		return snapshots.ArchiveEvery + snapshots.WALBatchWindow, true
 	}
 	return snapshots.SnapshotInterval(x.in.State, x.in.System, s.Name), !isCopied
-}
-
-// StoresBeforeUpdate returns the State after a plan, and the running instances whose data gets an automatic snapshot first. It omits instances that
-// move, and servers that archive their WAL, which need no pause.
-func StoresBeforeUpdate(p diff.Plan, s *state.State, d diff.Draft) (then *state.State, running []state.Instance) {
-	hasData := func(r state.Instance) bool { return r.Managed }
-	if len(p.Added) == 0 || !slices.ContainsFunc(s.SystemInstances(p.System), hasData) {
-		return s, nil
-	}
-	d.ID = "forecast"
-	then, _ = state.Apply(s, s.Index+1, p.Commands(d))
-	if then.Systems.At(p.System).Generation == p.Base { // State.Apply has rejected the simulated plan, and will reject the real deployment too.
-		return s, nil
-	}
-	return then, instancesSnapshottedBeforeUpdate(then, p.System)
-}
-
-func instancesSnapshottedBeforeUpdate(s *state.State, system string) (running []state.Instance) {
-	g, _ := s.Generation(system, s.Systems.At(system).Generation)
-	endangered := map[string]bool{}
-	for _, key := range g.Added {
-		for _, store := range timelines.StoresSavedBefore(s, s.Specs.At(key)) {
-			endangered[store.CustodyKey()] = true
-		}
-	}
-	for _, r := range s.SystemInstances(system) {
-		held := s.Custody.At(r.CustodyKey())
-		staysHere := held.Node == r.Node && !s.Nodes.At(r.Node).Down && !state.MustMove(s, r.InstanceSpec)
-		wantsOne := (!s.Policy(system, r.Service).NotAtUpgrade || held.LeavesTimeline()) && !types.Of(r.Spec.Type).Archives
-		if endangered[r.CustodyKey()] && r.Managed && r.Phase == state.Active && staysHere && wantsOne {
-			running = append(running, r)
-		}
-	}
-	return running
 }
 
 // Disagreements warns of each server or mirror that would fail over with all its writes, while another volume or database of its application would go

@@ -9,7 +9,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
-	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
@@ -92,10 +91,6 @@ func clientOfImage(command string) string {
 func TestWayBackHasDataBehindDependencies(t *testing.T) {
 	t.Parallel()
 	c := imageCluster(t, clientOfImage("1"))
-	front := state.InstanceSpec{System: "default", Service: "front", DependsOn: []string{c.Instance("web").Place()}}
-	if behind := query.StatesBehind(c.S, front); len(behind) != 1 || behind[0].Service != "tables" {
-		t.Errorf("behind two images: %+v", behind)
-	}
 	deployImages(t, c, clientOfImage("2"))
 	c.AddSnapshot("tables", state.Snapshot{ID: "before", Before: 2})
 	c.Advance(c.Instance("web"))

@@ -2,9 +2,7 @@ package query
 
 import (
 	"cmp"
-	"encoding/json"
 	"maps"
-	"slices"
 	"strconv"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -31,20 +29,6 @@ func SpecWithoutCarrierSettings(r state.InstanceSpec) state.Spec {
 // HostsDatabases reports whether r is a server whose databases are services of their own, which are saved and restored separately.
 func HostsDatabases(r state.InstanceSpec) bool {
 	return types.Of(r.Spec.Type).Carries != "" && !r.IsImageServer()
-}
-
-// Endangers reports whether the data of used (r itself or a dependency) needs a snapshot before the new instance r starts. For a client, only its
-// database does, not the whole server. A database that merely restarts with its server needs none.
-func Endangers(s *state.State, r, used state.InstanceSpec) bool {
-	if used.IsMirror() {
-		return false
-	}
-	if used.Key != r.Key {
-		return !HostsDatabases(used)
-	}
-	return r.Server() == "" || !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool {
-		return old.Obsolete && ProgramText(SpecWithoutCarrierSettings(old.InstanceSpec)) == ProgramText(SpecWithoutCarrierSettings(r))
-	})
 }
 
 // ConvertedTimelinePrefix starts the timeline name of a volume whose data came from a replicated server. The volume's earlier snapshots are outdated.
@@ -77,13 +61,6 @@ func DependencyService(on string, byKey *state.InstanceSpec) string {
 		return service
 	}
 	return byKey.Service
-}
-
-// ProgramText returns a spec as JSON without its host, ports and timeline, to compare what two instances run.
-func ProgramText(sp state.Spec) string {
-	sp.Host, sp.Ports, sp.Timeline = "", nil, ""
-	b, _ := json.Marshal(sp) // cannot fail: a Spec has only JSON-encodable fields
-	return string(b)
 }
 
 // IntentInstances returns the instances of a deployment's (intent's) last generation. complete is false if State no longer stores all of them.

@@ -19,11 +19,13 @@ func ActiveOn(s *state.State, node, system, service, container string) (state.In
 // such data, and nothing starts on them before the generation opens and their instance is prepared. If the instance is Stopping, the caller must wait and ask again.
 // prepared is the key of the instance that the node is preparing, or "". No other new instance is chosen, because its package may be missing.
 func Unsaved(s *state.State, node, system, service, container, prepared string) (found state.Instance, ok bool) {
-	g, _ := s.Generation(system, s.Systems.At(system).Generation)
+	g := s.UpdateUnderWay(system)
+	g.Opened = s.OpenedGeneration(system) >= g.Number // an adaptation may have opened in its place
 	key := state.CustodyKey(system, service, container)
 	if g.Kind != state.KindDeploy || s.Custody.At(key).Node != node {
 		return found, false
 	}
+	hasNotRun := g.Saved[key].Required && g.Saved[key].Snapshot == 0 // its earlier attempts have failed at this snapshot
 	isHere := func(r state.InstanceSpec) bool { return r.Node == node && r.Managed && r.CustodyKey() == key }
 	for _, r := range s.ServiceInstances(system, service) {
 		switch {
@@ -35,7 +37,7 @@ func Unsaved(s *state.State, node, system, service, container, prepared string) 
 		case r.Phase.Alive() || r.Phase == state.Sleeping:
 			return r, false
 		case r.Obsolete:
-		case r.First < g.Number && !g.Opened, r.First == g.Number && r.Key == prepared && r.Phase == state.Planned && r.Retry == 0:
+		case r.First < g.Number && !g.Opened, r.First >= g.Number && r.Key == prepared && r.Phase == state.Planned && (r.Retry == 0 || hasNotRun):
 			found, ok = r, true
 		}
 	}

@@ -108,12 +108,15 @@ func TestWhatReturns(t *testing.T) {
 func TestUnmarkedSnapshotOfAnUpdateReturns(t *testing.T) {
 	t.Parallel()
 	for afterUpdateBegan, want := range map[time.Duration]int{-time.Second: 0, time.Second: 1} {
-		c := modeltest.NewCluster(t, 2)
-		c.Upgrade()
+		c := modeltest.NewClusterOfVersion(t, 2, 5)
 		c.Run(versions("1", "1", "1"))
 		c.Deploy(versions("2", "1", "1"))
 		c.Must(state.TakeSnapshot{Epoch: 1, Snapshot: state.Snapshot{System: "default", Service: "db", Container: "process", ID: "unmarked",
 			Node: c.S.Custody.At(dbCustody).Node, At: modeltest.Epoch.Add(afterUpdateBegan)}})
+		for _, r := range c.S.SystemInstances("default") {
+			c.Advance(r)
+		}
+		c.Upgrade()
 		if returns, lack := timelines.ChooseReturns(c.S, "default", c.Intent(1)); len(returns) != want || len(lack) != 1-want {
 			t.Errorf("with a snapshot %s after the update began: %+v, and no snapshot of %v", afterUpdateBegan, returns, lack)
 		}

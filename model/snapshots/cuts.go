@@ -7,6 +7,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -66,11 +67,6 @@ func AskedCut(s *state.State, r state.Instance, with []string, now time.Time) []
 	return addVolumesOfSameWriters(s, parts, now)
 }
 
-// GroupCut returns the smallest set of volumes that must be snapshotted together with r: r and the volumes that the same programs write to.
-func GroupCut(s *state.State, r state.Instance, now time.Time) []CutPart {
-	return addVolumesOfSameWriters(s, []CutPart{requestedSnapshotGroupMember(r)}, now)
-}
-
 func snapshotGroupHasInstance(parts []CutPart, r state.Instance) bool {
 	return slices.ContainsFunc(parts, func(p CutPart) bool { return p.Key == r.Key })
 }
@@ -124,40 +120,20 @@ func CutDelay(s *state.State, r state.Instance, now time.Time) time.Duration {
 	return 0
 }
 
-// AheadCut returns the snapshot group for a snapshot of r before an upgrade. A new version may change any volume or database of its application,
-// whatever it declares. Data that gets no other snapshots is left out, because it may be too large.
+// AheadCut returns the snapshot group for a snapshot of r before an update: the endangered data on its node, and the servers that archive their WAL.
 func AheadCut(s *state.State, r state.Instance, now time.Time) []CutPart {
 	parts := []CutPart{{Key: r.Key, Wanted: true, Kind: state.SnapshotIncidental}}
-	endangered := servicesWrittenByNewInstances(s, r.System)
+	saved := timelines.SavedBy(s, s.UpdateUnderWay(r.System))
 	for _, mate := range CutMates(s, r) {
-		canPause := mate.Spec.Type == types.Volume || mate.Spec.Launch.Image
-		switch {
+		switch _, isEndangered := saved[mate.CustodyKey()]; {
 		case s.Policy(mate.System, mate.Service).NotAtUpgrade:
 		case IsArchiving(mate):
 			parts = append(parts, consistencyOnlyGroupMember(s, mate, now))
-		case mate.Node != r.Node || !canPause:
-		case endangered[mate.Service]:
+		case isEndangered && mate.Node == r.Node:
 			parts = append(parts, CutPart{Key: mate.Key, Kind: state.SnapshotIncidental})
-		case s.PolicyOf(mate.CustodyKey()).SecondCopy || AskedInterval(s, mate.System, mate.Service) > 0:
-			parts = append(parts, CutPart{Key: mate.Key, Kind: state.SnapshotBystander})
 		}
 	}
 	return addVolumesOfSameWriters(s, parts, now)
-}
-
-func servicesWrittenByNewInstances(s *state.State, system string) map[string]bool {
-	endangered := map[string]bool{}
-	g, _ := s.Generation(system, s.Systems.At(system).Generation)
-	for _, key := range g.Added {
-		added := s.Instances.At(key).InstanceSpec
-		for _, volume := range query.WithVolumes(s, added) {
-			endangered[volume.Service] = endangered[volume.Service] || added.WritesTo(volume)
-		}
-		for _, behind := range query.StatesBehind(s, added) {
-			endangered[behind.Service] = true
-		}
-	}
-	return endangered
 }
 
 // needsGroupSnapshotAfterMove reports whether a volume's newest snapshot was taken for a move. A move saves each volume or database separately as it

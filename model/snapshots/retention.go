@@ -143,20 +143,23 @@ func newestIncidentalSnapshots(snaps []state.Snapshot, kept map[uint64]bool, n i
 // deployment would.
 func snapshotsNeededByRollback(s *state.State, system string) map[string]bool {
 	needed := map[string]bool{}
-	sys := s.Systems.At(system)
-	settled, _ := s.Intent(system, sys.Settled)
-	parent, _ := s.Intent(system, s.RollbackIntent(system))
-	targets := []state.Intent{parent, settled}
-	if beforeFailure, kept := s.Intent(system, settled.Target); kept && settled.Kind == state.KindAuto { // The user may still want the data from before the failed deployment: see timelines.WayBack.
-		targets = append(targets, beforeFailure)
+	s = s.WithPurposes(system)
+	settled, _ := s.Intent(system, s.Systems.At(system).Settled)
+	targets := []uint64{settled.Undo, settled.Number, s.RollbackIntent(system)}
+	for _, number := range []uint64{settled.Number, s.Systems.At(system).Intent} { // The user may still want the data from before a failed deployment.
+		in, _ := s.Intent(system, number)
+		if in.Kind == state.KindAuto || in.Number != settled.Number {
+			targets = append(targets, in.BeforeFailure)
+		}
 	}
-	if back, ok := timelines.WayBackOf(s, system, sys.Settled-1); ok { // after repeated attempts, that leads further back
-		g, _ := s.Generation(system, back.Generation)
-		beforeAttempts, _ := s.Intent(system, g.Intent)
-		targets = append(targets, beforeAttempts)
+	for component, saved := range s.UpdateUnderWay(system).Saved { // it may not have opened yet
+		if snap, kept := s.SavedSnapshot(component, saved); kept {
+			needed[snap.Key()] = true
+		}
 	}
-	for _, target := range targets {
-		if target.Number == 0 || target.Number == sys.Intent {
+	for _, number := range slices.Compact(slices.Sorted(slices.Values(targets))) {
+		target, kept := s.Intent(system, number)
+		if !kept {
 			continue
 		}
 		snaps, _ := timelines.RollbackSnapshots(s, system, target)

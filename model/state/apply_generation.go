@@ -136,6 +136,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 		By: b.By, Why: b.Why, At: b.At, Digest: b.Digest, StopTimeout: b.StopTimeout}
 	g.Opened = opensAtOnce(t.s, g) || intent.KeepsRunning && sys.Settled != intent.Number
 	g.Ingress = commitIngresses(t.s, p)
+	g.Saved, g.RecordsSaved = savedOf(p), t.s.Version >= eighthRelease
 	fixedBefore := fixedPortsOfSystem(t.s, b.System)
 	for _, part := range p.Parts {
 		releaseNumbers(t.s, part)
@@ -209,6 +210,10 @@ func (t *tx) makeGeneration(p Pending) Result {
 	}
 	t.s.Gens = t.s.Gens.Set(SystemKey(g.System, g.Number), g)
 	intent.Last = g.Number
+	if b.Intent == 0 && t.s.Version >= eighthRelease {
+		setsSecrets := slices.ContainsFunc(p.Parts, func(part Part) bool { return len(part.Secrets) > 0 })
+		intent = withPurpose(t.s, intent, sys.Settled, setsSecrets, b.ChangesNothing)
+	}
 	t.s.Intents = t.s.Intents.Set(SystemKey(intent.System, intent.Number), intent)
 	recordGeneration(t.s, g, intent)
 	openGeneration(t.s, b.System)

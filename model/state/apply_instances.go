@@ -1,6 +1,7 @@
 package state
 
 import (
+	"slices"
 	"strings"
 	"time"
 )
@@ -65,6 +66,7 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 			r.Run.Generation = g.Number
 		}
 		r = inheritRun(s, r, g)
+		r.HasServed = hasServedOnItsMounts(s, spec)
 		r = sleepsFirst(s, r, g)
 		if n, ok := s.Nodes.Get(spec.Node); !ok || n.Down {
 			r.Phase, r.Reason = Lost, "node "+s.NodeName(spec.Node)+" is down"
@@ -78,6 +80,20 @@ func addInstance(s *State, spec InstanceSpec, g Generation, at time.Time) {
 	s.ByService = s.ByService.Set(ServiceKey(r.InstanceSpec), struct{}{})
 	indexDependents(s, r.InstanceSpec)
 	forgetFinalSnapshot(s, r.CustodyKey())
+}
+
+// hasServedOnItsMounts reports whether a new instance keeps all writable mounts of an instance of its service that has served.
+func hasServedOnItsMounts(s *State, spec InstanceSpec) bool {
+	isDropped := func(mount string) bool { return !slices.Contains(spec.Spec.Launch.Writes(), mount) }
+	for o := range s.refsUnder(spec.System + "/" + spec.Service + "/") {
+		if !o.HasServed || o.Node != spec.Node || slices.ContainsFunc(o.Spec.Launch.Writes(), isDropped) {
+			continue
+		}
+		if g, _ := s.Generation(o.System, o.First); g.Intent > s.Systems.At(o.System).Settled { // a rollback returns to the mounts of the others anyway
+			return true
+		}
+	}
+	return false
 }
 
 // onTrial reports whether a new instance starts on trial. It does if another instance of its service is serving.
@@ -229,6 +245,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		r = t.withExit(r, item)
 	}
 	r.Alone = r.Alone || item.Alone
+	r.HasServed = r.HasServed || item.Phase == Active && t.s.Version >= eighthRelease && len(r.Spec.Launch.Writes()) > 0
 	r.Phase, r.Reason, r.At, r.Attempts = item.Phase, cut(item.Reason, MaxOutput), c.At, item.Attempts
 	r.Output, r.Run = cut(item.Output, MaxOutput), r.Run.after(r, item)
 	item.Unloadable = item.Unloadable && was == Restoring

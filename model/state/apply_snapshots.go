@@ -23,7 +23,11 @@ func keepSnapshot(s *State, r Instance, snap Snapshot, c Reports) Snapshot {
 			snap.Before = max(snap.Before, snap.Of+1)
 		}
 	}
-	return addSnapshot(s, snap)
+	kept := addSnapshot(s, snap)
+	if r.Obsolete { // no later generation has used the data either
+		recordSaved(s, kept, snap.Of, s.Systems.At(r.System).Generation)
+	}
+	return kept
 }
 
 func addSnapshot(s *State, snap Snapshot) Snapshot {
@@ -121,11 +125,15 @@ func (t *tx) giveUpState(c GiveUpState) Result {
 	case held.Node != c.Node && held.From != c.Node:
 		return refuse(ErrStale, "the state of %s is not on %s any more", c.Service, n.Name)
 	}
+	recordDeleted(t.s, key)
 	dropCustody(t.s, key)
 	t.s.Drills = t.s.Drills.Delete(key)
 	dropServerWideSQLRights(t.s, key)
 	return Result{}
 }
+
+// OpenedGeneration returns the number of a system's newest generation whose new instances could start.
+func (s *State) OpenedGeneration(system string) uint64 { return dataOf(s, system) }
 
 // dataOf returns the generation that a system's data belong to: the newest opened one, since only that may have changed them.
 func dataOf(s *State, system string) uint64 {
@@ -171,10 +179,14 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 			snap.Of--
 		}
 	}
-	if snap = addSnapshot(t.s, snap); !c.Foreign {
-		markFinalSnapshot(t.s, snap)
+	kept := addSnapshot(t.s, snap)
+	if !c.Foreign {
+		markFinalSnapshot(t.s, kept)
+		if !mayHaveWritesOf(t.s, snap.CustodyKey(), snap.Before) {
+			recordSaved(t.s, kept, snap.Of, snap.Before)
+		}
 	}
-	return Result{Generation: snap.Generation, Value: snap.Key()}
+	return Result{Generation: kept.Generation, Value: kept.Key()}
 }
 
 // strays counts those of the same kind: the stale copies of many failovers must not block a restore to a time.

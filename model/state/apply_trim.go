@@ -35,7 +35,19 @@ func keptIntents(s *State, system string) map[uint64]bool {
 		if !ok {
 			break
 		}
-		n = in.Parent
+		if n = in.Parent; s.Version >= eighthRelease {
+			n = in.Undo
+		}
+		if in.Purpose == PurposeDown { // a rollback passes over it, so it does not count
+			i--
+		}
+	}
+	for _, n := range []uint64{sys.Settled, sys.Intent} {
+		in, _ := s.Intent(system, n)
+		keep[in.BeforeFailure] = true
+		if in.Purpose == PurposeOneOff {
+			keep[in.Parent] = true
+		}
 	}
 	return keep
 }

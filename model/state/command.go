@@ -206,6 +206,8 @@ type Begin struct {
 	ForOneOff  bool `cbor:"34,keyasint,omitempty" json:",omitempty"`
 	// AcceptsExits is that of the new intent. Since Version 25.
 	AcceptsExits bool `cbor:"35,keyasint,omitempty" json:",omitempty"`
+	// ChangesNothing says that new Compose files leave all services and sites as they are. Since Version 26.
+	ChangesNothing bool `cbor:"100,keyasint,omitempty" json:",omitempty"`
 	// VolumeNames are those of the new intent's Source. Since Version 25.
 	VolumeNames VolumeNames `cbor:"33,keyasint,omitempty" json:",omitempty"`
 	// Declared is that of the new intent's Source. Since Version 26.
@@ -242,6 +244,8 @@ type Part struct {
 	Secrets []SetSecret `cbor:"70,keyasint,omitempty" json:",omitempty"`
 	// Images are those of the new intent's Source. Since Version 22.
 	Images map[string]ImageVersion `cbor:"71,keyasint,omitempty" json:",omitempty"`
+	// Saved is that of the generation. Since Version 26.
+	Saved map[string]SavedData `cbor:"100,keyasint,omitempty" json:",omitempty"`
 	// Recovered counts only in a generation of KindRecover.
 	Recovered []RecoveredState `cbor:"31,keyasint,omitempty" json:",omitempty"`
 	// If any part has IngressChanges, the Ingresses of all parts replace those of the system. Since Version 9.

@@ -204,8 +204,23 @@ func MustSave(s *State, r Instance) bool {
 	if !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o Instance) bool { return succeeds(o, r.InstanceSpec) }) {
 		return false
 	}
-	used := (r.Phase == Starting || r.Phase == Active || r.Phase == Saving || r.Phase == Sleeping || r.SaveFailed) && !isRestarted(s, r)
+	used := (r.Phase == Starting || r.Phase == Active || r.Phase == Saving || r.Phase == Sleeping || r.SaveFailed) && isEndangeredSinceReplaced(s, r)
 	return c.LeavesTimeline() || used && !r.CopiesLive() && !s.Policies.At(r.System+"/"+r.Service).NotAtUpgrade
+}
+
+// isEndangeredSinceReplaced reports whether a generation that followed obsolete instance r endangers its data. A sleeping instance is judged while
+// that generation is being stored, and the answer must not change afterwards.
+func isEndangeredSinceReplaced(s *State, r Instance) bool {
+	g, kept := s.Generation(r.System, r.Last+1)
+	if !g.RecordsSaved || r.Phase == Sleeping {
+		return !isRestarted(s, r)
+	}
+	for ; kept; g, kept = s.Generation(r.System, g.Number+1) {
+		if _, isEndangered := g.Saved[r.CustodyKey()]; isEndangered {
+			return true
+		}
+	}
+	return false
 }
 
 // isRestarted reports whether the successor of obsolete instance r is only a restart of the same program, and so no risk to the data.

@@ -68,6 +68,7 @@ func (t *tx) discardData(c DiscardData) Result {
 			snap.Discarded = true
 			t.s.Snapshots = t.s.Snapshots.Set(snap.Key(), snap)
 		}
+		recordDeleted(t.s, component)
 		dropCustody(t.s, component)
 		t.s.Drills = t.s.Drills.Delete(component)
 		dropServerWideSQLRights(t.s, component)

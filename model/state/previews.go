@@ -90,7 +90,7 @@ func (t *tx) erasePreview(c ErasePreview) Result {
 	s.Mounts, s.Losses, s.Intents = withoutRows(s.Mounts, c.System), withoutRows(s.Losses, c.System), withoutRows(s.Intents, c.System)
 	s.DataRecords = withoutRows(s.DataRecords, c.System)
 	if deployed {
-		last.Parent, last.Target, last.Secrets = 0, 0, nil
+		last.Parent, last.Target, last.Undo, last.BeforeFailure, last.Secrets = 0, 0, 0, 0, nil
 		s.Intents = s.Intents.Set(SystemKey(c.System, last.Number), last)
 		dropGenerations(s, c.System, sys.Generation)
 	}

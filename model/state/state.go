@@ -284,6 +284,12 @@ type Intent struct {
 	ForOneOff bool `cbor:"36,keyasint,omitempty" json:",omitempty"`
 	// AcceptsExits says that its command reports the exits of containers itself, so they need not become healthy first. Since Version 25.
 	AcceptsExits bool `cbor:"37,keyasint,omitempty" json:",omitempty"`
+	// Purpose says what it was for, and Undo to which intent a rollback leads once it has succeeded; 0 = none. Since Version 26.
+	Purpose Purpose `cbor:"38,keyasint,omitempty" json:",omitempty"`
+	Undo    uint64  `cbor:"39,keyasint,omitempty" json:",omitempty"`
+	// BeforeFailure is the intent whose data undo this deploy if it fails, and all earlier attempts at the same packages. The automatic rollback
+	// of a deploy has the same value. Since Version 26.
+	BeforeFailure uint64 `cbor:"40,keyasint,omitempty" json:",omitempty"`
 }
 
 // Fault describes the instance that made a deployment fail. It outlives that instance, which the rollback drops.
@@ -318,6 +324,10 @@ type Generation struct {
 	StopTimeout time.Duration `cbor:"80,keyasint,omitempty" json:",omitempty"`
 	// Failure says why a run, a stop, a start or an adaptation has not done what was asked, although the system could settle. Since Version 25.
 	Failure string `cbor:"81,keyasint,omitempty" json:",omitempty"`
+	// Saved has the data that the generation endangers, by custody key. Generations from before Version 26 have no such record, and lack
+	// RecordsSaved: read both with timelines.SavedBy.
+	Saved        map[string]SavedData `cbor:"100,keyasint,omitempty" json:",omitempty"`
+	RecordsSaved bool                 `cbor:"101,keyasint,omitempty" json:",omitempty"`
 }
 
 // InstanceSpec is the decided part of an instance. What is in its key never changes, except by a Reload.
@@ -528,6 +538,8 @@ type Instance struct {
 	UnreadyClaim uint64 `cbor:"66,keyasint,omitempty" json:",omitempty"`
 	// Addresses are the IP addresses that are reserved for a container: see container_addresses.go. Since Version 25.
 	Addresses StoredAddresses `cbor:"95,keyasint,omitempty" json:",omitempty"`
+	// HasServed says that clients could write to its mounts, through this instance or through one that it replaces. Since Version 26.
+	HasServed bool `cbor:"100,keyasint,omitempty" json:",omitempty"`
 }
 
 // Phase is a stage in the life of an instance. Claims and reports set it; the leader sets only the phases marked "leader".

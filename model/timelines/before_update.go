@@ -19,53 +19,26 @@ func AllowanceBeforeUpdate(s *state.State, store state.InstanceSpec) budget.Allo
 	if state.RequiresSnapshot(s, store) {
 		return budget.RequiredSnapshot()
 	}
-	g, _ := s.Generation(store.System, s.Systems.At(store.System).Generation)
-	isStore := func(r state.InstanceSpec) bool { return r.CustodyKey() == store.CustodyKey() }
-	for _, key := range g.Added {
-		added := s.Specs.At(key)
-		if g.Kind == state.KindDeploy && hasNewPackageOrImage(s, g, added) && slices.ContainsFunc(StoresSavedBefore(s, added), isStore) {
-			return budget.BeforeNewProgram()
-		}
-	}
-	return budget.BeforeOtherChange()
+	return budget.OptionalBeforeUpdate()
 }
 
-// hasNewPackageOrImage reports whether an instance that the generation g adds has a package or an image that its service did not have before.
-func hasNewPackageOrImage(s *state.State, g state.Generation, added state.InstanceSpec) bool {
-	isSame := func(r state.InstanceSpec) bool {
-		return r.Service == added.Service && r.Spec.Package == added.Spec.Package
+// WhyUnsavable says why no snapshot of a volume or database can be taken before the deployment under way starts anything; "" if one can.
+func WhyUnsavable(s *state.State, store state.InstanceSpec) string {
+	holder := s.Nodes.At(s.Custody.At(store.CustodyKey()).Node)
+	isActive := func(r state.Instance) bool { return r.Phase == state.Active }
+	switch {
+	case holder.Down:
+		return "its node " + holder.Name + " is down"
+	case holder.ID != "" && store.Guest != "" && !slices.ContainsFunc(s.ServiceInstances(store.System, store.Guest), isActive):
+		return "its server " + store.Guest + " does not run"
 	}
-	last, kept := g, true // the generation that removed the service's previous instances, which may have been an undeploy
-	for kept && !slices.ContainsFunc(last.Gone, func(key string) bool { return s.Specs.At(key).Service == added.Service }) {
-		last, kept = s.Generation(g.System, last.Base)
-	}
-	wasReplaced := slices.ContainsFunc(last.Gone, func(key string) bool { return isSame(s.Specs.At(key)) })
-	hasOlderSibling := slices.ContainsFunc(s.ServiceInstances(added.System, added.Service), func(r state.Instance) bool {
-		return r.First < g.Number && !r.Obsolete && isSame(r.InstanceSpec)
-	})
-	return !wasReplaced && !hasOlderSibling
+	return ""
 }
 
-// EndangeredStores returns the instances with managed data that the new instance r could damage directly: r itself and its dependencies.
-func EndangeredStores(s *state.State, r state.InstanceSpec) (stores []state.InstanceSpec) {
-	for _, on := range append([]string{r.Key}, r.DependsOn...) {
-		used := s.Specs.At(on)
-		if d, ok := s.Dependency(on); ok {
-			used = d.InstanceSpec
-		}
-		if used.Managed && query.Endangers(s, r, used) {
-			stores = append(stores, used)
-		}
-	}
-	return stores
-}
-
-// StoresSavedBefore returns the volumes and databases that get a snapshot before the new instance r starts, unless their policy turns that off.
-func StoresSavedBefore(s *state.State, r state.InstanceSpec) []state.InstanceSpec {
-	cannotBeSaved := func(used state.InstanceSpec) bool {
-		return used.Key != r.Key && !used.CopiesLive() && !r.WritesTo(used)
-	}
-	return append(slices.DeleteFunc(EndangeredStores(s, r), cannotBeSaved), query.StatesBehind(s, r)...)
+// ChoicesWithoutSnapshot tells the user how to go on if a new image or package cannot get its snapshot.
+func ChoicesWithoutSnapshot(isProject bool) string {
+	return "To update this once with no way back for that data, add --no-snapshot. To never take that snapshot, set " +
+		suggest.InLanguage(isProject, "x-isonomia: {backups: {at_upgrade: false}} for the volume", "at_upgrade = false in the state block")
 }
 
 // A plan warns of a snapshot before an update only if its pause or its delay is at least this long.
@@ -86,6 +59,8 @@ func DescribeForecast(s *state.State, store state.InstanceSpec, f budget.Forecas
 		obstacle = budget.NoObstacle // the program is stopped anyway, and the limit on pauses applies only to a freeze
 	}
 	switch why := DescribeObstacle(obstacle, f); {
+	case why != "" && s.UpdateUnderWay(store.System).Saved[store.CustodyKey()].Required:
+		return DescribeMissingSnapshot(store, why), false
 	case why != "" && allowed.Required:
 		return fmt.Sprintf("this update will probably fail, because %s requires a snapshot first, and the snapshot cannot be taken: %s", store.Service, why), false
 	case why != "":
@@ -103,11 +78,12 @@ func DescribeSkippedSnapshot(s *state.State, store state.InstanceSpec, why strin
 	if newest, ok := s.NewestOwn(store.CustodyKey(), func(x state.Snapshot) bool { return !x.Bad() }); ok {
 		left = fmt.Sprintf("The newest snapshot is number %d, taken at %s", newest.Generation, newest.At.UTC().Format("2006-01-02 15:04 UTC"))
 	}
-	if AllowanceBeforeUpdate(s, store) != budget.BeforeNewProgram() {
-		return fmt.Sprintf("%s gets no snapshot before this update: %s. %s", store.Service, why, left)
-	}
-	return fmt.Sprintf("%s gets no snapshot before this update, so its data cannot be rolled back if the new version changes it: %s. %s. To require a snapshot before every update, set %s",
-		store.Service, why, left, suggest.InLanguage(query.RunsComposeProject(s, store.System), "x-isonomia: {backups: {at_upgrade: true}}", "at_upgrade = true"))
+	return fmt.Sprintf("%s gets no snapshot before this update: %s. %s", store.Service, why, left)
+}
+
+// DescribeMissingSnapshot says that a new image or package needs a snapshot which cannot be taken.
+func DescribeMissingSnapshot(store state.InstanceSpec, why string) string {
+	return fmt.Sprintf("the new version can change the data of %s, and no snapshot of that data can be taken first: %s", store.Service, why)
 }
 
 // DescribeObstacle tells the user why a snapshot is not taken. It returns "" for NoObstacle.

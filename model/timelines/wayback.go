@@ -2,7 +2,6 @@ package timelines
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -15,42 +14,29 @@ type WayBack struct {
 	System     string
 	Generation uint64   // the generation to roll back to
 	Services   []string // services with a snapshot from before the deployment, which the automatic rollback has not restored
+	Unsaved    []string // services without one, for whose sake the rollback would be refused
 }
 
 // WayBackOf returns the rollback that restores the data after a deployment (intent) was rolled back or aborted when its programs could already run.
 func WayBackOf(s *state.State, system string, intent uint64) (back WayBack, ok bool) {
+	s = s.WithPurposes(system)
 	failed, _ := s.Intent(system, intent)
 	undoing, _ := s.Intent(system, intent+1)
-	target, kept := s.Intent(system, undoing.Target)
-	g, _ := s.Generation(system, failed.Last)
-	isUndoneDeploy := failed.Kind == state.KindDeploy && undoing.Kind == state.KindAuto
-	if !isUndoneDeploy || !kept || !g.Opened {
+	target, kept := s.Intent(system, undoing.BeforeFailure)
+	if undoing.Kind != state.KindAuto || !kept {
 		return back, false
 	}
-	target = targetBeforeEarlierAttempts(s, failed, target)
+	g, _ := s.Generation(system, failed.Last)
 	back = WayBack{System: system, Generation: target.Last}
-	snaps, _ := RollbackSnapshots(s, system, target)
+	snaps, lack := RollbackSnapshots(s, system, target)
 	for _, snap := range snaps {
 		if !wasMigrationUndone(s, g, snap) {
 			back.Services = append(back.Services, snap.Service)
 		}
 	}
 	slices.Sort(back.Services)
+	back.Unsaved = lack
 	return back, len(snaps) > 0
-}
-
-// targetBeforeEarlierAttempts goes back from target for as long as that is the automatic rollback of an attempt to deploy the same programs as failed.
-// A pipeline that retries a bad release would otherwise be pointed at data that the first attempt has damaged.
-func targetBeforeEarlierAttempts(s *state.State, failed, target state.Intent) state.Intent {
-	for target.Kind == state.KindAuto {
-		attempt, _ := s.Intent(failed.System, target.Number-1)
-		earlier, kept := s.Intent(failed.System, target.Target)
-		if !kept || !maps.Equal(attempt.Packages, failed.Packages) {
-			break
-		}
-		target = earlier
-	}
-	return target
 }
 
 // wasMigrationUndone reports whether a failed generation migrated data away from the timeline of snap, and the data is back on that timeline.
@@ -61,7 +47,26 @@ func wasMigrationUndone(s *state.State, failed state.Generation, snap state.Snap
 	})
 }
 
+// Cause says which data the failed deployment may have changed.
+func (b WayBack) Cause() string {
+	text := "the new version may have changed the data of " + strings.Join(slices.Concat(b.Services, b.Unsaved), ", ")
+	if len(b.Unsaved) > 0 {
+		text += ", and " + strings.Join(b.Unsaved, ", ") + " got no snapshot before it"
+	}
+	return text
+}
+
+// Command returns the command that restores that data or, if some has no snapshot, the one that lists what can be restored.
+func (b WayBack) Command() string {
+	if len(b.Unsaved) > 0 {
+		return "isonomia snapshots"
+	}
+	return fmt.Sprintf("isonomia rollback --with-state --to %d", b.Generation)
+}
+
 func (b WayBack) String() string {
-	return fmt.Sprintf("the new version may have changed the data of %s. To restore the data from before that version, and discard what was written since: isonomia rollback --with-state --to %d --system %s",
-		strings.Join(b.Services, ", "), b.Generation, b.System)
+	if len(b.Unsaved) > 0 {
+		return b.Cause() + ". To choose snapshots for isonomia restore: " + b.Command() + " --system " + b.System
+	}
+	return b.Cause() + ". To restore the data from before that version, and discard what was written since: " + b.Command() + " --system " + b.System
 }

@@ -25,56 +25,41 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
-// Data that an upgrade could damage are saved first, so that a rollback can restore them. This covers the new instance's state, the
-// states of its direct dependencies, and query.StatesBehind. A state that can be copied while its service runs is saved before anything
-// stops. Other states are saved when their service stops; an earlier warm copy keeps that pause short.
-// The state of a service that is stopped or has failed is saved at once. before_update.go has what these snapshots may cost.
+// The data that an update endangers (timelines.Endangered) are saved first, so that a rollback can restore them. Each new program waits for all of
+// these snapshots. Data that stay in use are copied before anything stops, if need be while their writers are paused. Those of a replaced program
+// that cannot be copied while it runs are saved when it stops; an earlier warm copy keeps that pause short. The data of a service that is stopped or
+// has failed are saved at once. before_update.go has what these snapshots may cost.
 
 // saveAhead makes the copies that the preparation of an instance waits for.
 func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance) error {
-	g, ok := s.Generation(r.System, s.Systems.At(r.System).Generation)
-	if !ok || g.Kind != state.KindDeploy && g.Kind != state.KindRollback || r.ServedIn != 0 { // one that returns with its node is no upgrade
+	g := s.UpdateUnderWay(r.System)
+	if g.Kind != state.KindDeploy && g.Kind != state.KindRollback || r.ServedIn != 0 { // one that returns with its node is no upgrade
 		return nil
 	}
 	if err := a.fetchWanted(ctx, s, r.InstanceSpec); err != nil {
 		return err
 	}
-	for _, used := range timelines.EndangeredStores(s, r.InstanceSpec) {
-		held := s.Custody.At(used.CustodyKey())
-		at, up := s.Nodes.Get(held.Node)
-		if held.Wanted != "" || s.Custody.At(held.Carrier).Wanted != "" {
-			continue // it is saved anyway before the wanted snapshot replaces it
-		}
-		if !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade || reconcile.IsNewData(s, used) {
+	onlyHoldsFiles := r.Spec.Type == types.Volume || r.Spec.Type == types.Package
+	for _, component := range state.SortedKeys(timelines.SavedBy(s, g)) {
+		s, own := a.cfg.Replica.State(), component == r.CustodyKey()
+		store, held, saved := query.NewestInstance(s, component), s.Custody.At(component), s.UpdateUnderWay(r.System).Saved[component]
+		isReplacedAnyway := held.Wanted != "" || s.Custody.At(held.Carrier).Wanted != "" // it is saved before the wanted snapshot replaces it
+		snap, _ := s.SavedSnapshot(component, saved)
+		isDone := snap.Before >= g.Number || !s.IsMember(held.Node) || store.Key == "" || reconcile.IsNewData(s, store)
+		if onlyHoldsFiles && !own || isReplacedAnyway || isDone || s.PolicyOf(component).NotAtUpgrade {
 			continue
 		}
-		err := a.snapshotDataBeforeUpdate(ctx, s, r.InstanceSpec, used, func() error {
-			err := a.saveOneAhead(ctx, s, used, used.Key == r.Key, at.ID, g.Number)
-			if err == nil && r.WritesTo(used) {
-				err = a.cutAhead(ctx, s.Instances.At(used.Key), g.Number)
-			}
-			return err
-		})
+		var err error
+		switch why := timelines.WhyUnsavable(s, store); {
+		case why == "":
+			err = a.snapshotDataBeforeUpdate(ctx, s, r.InstanceSpec, store, func() error { return a.saveOneAhead(ctx, s, store, own, held.Node, g.Number) })
+		case saved.Required:
+			err = errors.New(why)
+		default:
+			a.warnOfSkippedSnapshot(s, r.InstanceSpec, store, errors.New(why))
+		}
 		if err != nil {
-			return fmt.Errorf("cannot take a snapshot of %s before deploying generation %d: %w", used.Service, g.Number, err)
-		}
-	}
-	return a.saveStatesBehind(ctx, s, r.InstanceSpec, g.Number)
-}
-
-// saveStatesBehind saves the data that r can change through other programs.
-func (a *Agent) saveStatesBehind(ctx context.Context, s *state.State, r state.InstanceSpec, generation uint64) error {
-	for _, used := range query.StatesBehind(s, r) {
-		at, up := s.Nodes.Get(s.Custody.At(used.CustodyKey()).Node)
-		if !up || at.Down || s.Policy(used.System, used.Service).NotAtUpgrade || reconcile.IsRestoring(s, r.System) || reconcile.IsNewData(s, used) {
-			continue
-		}
-		of := rpc.AheadRequest{System: used.System, Service: used.Service, Container: used.Container, Generation: generation}
-		err := a.snapshotDataBeforeUpdate(ctx, s, r, used, func() error { return a.askAhead(ctx, at.ID, of) })
-		if err != nil && (ctx.Err() != nil || s.PolicyOf(used.CustodyKey()).AtUpgrade) {
-			return fmt.Errorf("cannot take a snapshot of %s before deploying generation %d: %w", used.Service, generation, err)
-		} else if err != nil { // if its data are migrated or moved, they are saved for that
-			a.warnOfSkippedSnapshot(s, r, used, err)
+			return fmt.Errorf("cannot take a snapshot of %s before deploying generation %d: %w", store.Service, g.Number, withChoicesIfRequired(s, store, err))
 		}
 	}
 	return nil
@@ -96,20 +81,17 @@ func (a *Agent) answerAhead(ctx context.Context, of rpc.AheadRequest) error {
 	if err != nil {
 		return err
 	}
-	switch r, active := reconcile.ActiveOn(s, a.cfg.Node, of.System, of.Service, of.Container); {
-	case !active || r.Obsolete:
-	case r.Spec.Type == types.Volume, r.Spec.Launch.Image && !r.Replicates:
-		return a.cutAhead(ctx, r, of.Generation)
+	for _, r := range s.ServiceInstances(of.System, of.Service) {
+		needsPause := r.Phase == state.Active && !r.CopiesLive() || r.Phase == state.Sleeping
+		if r.Node == a.cfg.Node && r.Container == of.Container && r.Managed && !r.Obsolete && needsPause {
+			return a.cutAhead(ctx, r, of.Generation)
+		}
 	}
 	return a.takeAhead(ctx, of, "")
 }
 
-// cutAhead takes a snapshot of a volume, or of the own volumes of an image that keeps running, before a new version of a
-// program writes to it. One that is itself replaced or moved is saved by that.
+// cutAhead takes a snapshot of data that stay in use, while their writers are paused. What is itself replaced or moved is saved by that.
 func (a *Agent) cutAhead(ctx context.Context, r state.Instance, generation uint64) error {
-	if r.Phase != state.Active {
-		return nil
-	}
 	defer a.ahead.Lock(r.System)() // another cut may take r along
 	s := a.cfg.Replica.State()
 	if _, taken := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.Before >= generation }); taken {
@@ -119,11 +101,7 @@ func (a *Agent) cutAhead(ctx context.Context, r state.Instance, generation uint6
 		return err
 	}
 	q := rpc.CutRequest{System: r.System, Service: r.Service, Why: reconcile.WhyAhead(s, r.CustodyKey(), generation), Before: generation}
-	if reconcile.IsRestoring(s, r.System) {
-		q.Parts = snapshots.GroupCut(s, r, time.Now())
-	} else {
-		q.Parts = snapshots.AheadCut(s, r, time.Now())
-	}
+	q.Parts = snapshots.AheadCut(s, r, time.Now())
 	_, err := a.Groups.Take(ctx, s, q)
 	if errors.Is(err, activate.ErrBusy) { // it has no data yet
 		return nil
@@ -174,19 +152,14 @@ func (a *Agent) awaitSecondHolder(ctx context.Context, r state.InstanceSpec, sou
 // saveOneAhead saves the state of r, which is on the node at. own says that r is the instance being prepared. If that instance moves,
 // nothing is saved here, because the move takes a final snapshot.
 func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.InstanceSpec, own bool, at string, generation uint64) error {
-	of, prepared := rpc.AheadRequest{System: r.System, Service: r.Service, Container: r.Container, Generation: generation}, ""
-	if own {
-		prepared = r.Key
-	}
+	of := rpc.AheadRequest{System: r.System, Service: r.Service, Container: r.Container, Generation: generation}
 	switch {
-	case own && (at != a.cfg.Node || mustMoveOntoOrOffMirror(s, r)):
-		return nil
-	case r.CopiesLive() && at == a.cfg.Node:
-		return a.takeAhead(ctx, of, prepared)
-	case r.CopiesLive():
-		return a.askAhead(ctx, at, of)
 	case !own:
-		return nil // it cannot be copied while it runs, and is not stopped
+		return a.askAhead(ctx, at, of)
+	case at != a.cfg.Node || mustMoveOntoOrOffMirror(s, r):
+		return nil
+	case r.CopiesLive():
+		return a.takeAhead(ctx, of, r.Key)
 	}
 	if old, ok := reconcile.ActiveOn(s, a.cfg.Node, r.System, r.Service, r.Container); ok {
 		if err := a.Groups.WarmBeforeStop(ctx, s, old, generation); err != nil {
@@ -194,7 +167,7 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 		}
 		return nil
 	}
-	return a.takeAhead(ctx, of, prepared)
+	return a.takeAhead(ctx, of, r.Key)
 }
 
 // restartPatience is how long a preparation waits for a node, or a database server, that may only be restarting. Without

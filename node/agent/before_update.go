@@ -3,10 +3,12 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/budget"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -41,6 +43,14 @@ func (a *Agent) snapshotDataBeforeUpdate(ctx context.Context, s *state.State, r,
 		a.warnOfSkippedSnapshot(s, r, store, err)
 	}
 	return ctx.Err()
+}
+
+// withChoicesIfRequired adds to the failure of a snapshot how to go on, if only a new image or package has demanded it.
+func withChoicesIfRequired(s *state.State, store state.InstanceSpec, err error) error {
+	if !s.UpdateUnderWay(store.System).Saved[store.CustodyKey()].Required || state.MustMove(s, store) || s.Custody.At(store.CustodyKey()).LeavesTimeline() {
+		return err
+	}
+	return fmt.Errorf("%w. %s", err, timelines.ChoicesWithoutSnapshot(query.RunsComposeProject(s, store.System)))
 }
 
 func (a *Agent) warnOfSkippedSnapshot(s *state.State, r, store state.InstanceSpec, why error) {

@@ -34,14 +34,17 @@ func (a *Agent) recordWALArchiveSnapshot(ctx context.Context, r state.InstanceSp
 	return snap, err
 }
 
-// archiveWALBeforeDeploy snapshots a running database server before a generation is deployed. A stuck WAL archive does not block the deployment, which
-// may be what repairs it. Changes that could damage the server's data take a final snapshot anyway.
+// archiveWALBeforeDeploy snapshots a running database server before a generation is deployed. A stuck WAL archive blocks only a new image:
+// another deployment may be what repairs it.
 func (a *Agent) archiveWALBeforeDeploy(ctx context.Context, s *state.State, r state.Instance, generation uint64) error {
 	brief, cancel := context.WithTimeout(ctx, walArchiveTimeout)
 	defer cancel()
 	_, err := a.archives.Snapshot(brief, r, func(x *state.Snapshot) {
 		x.Why, x.Before = reconcile.WhyAhead(s, r.CustodyKey(), generation), generation
 	})
+	if s.UpdateUnderWay(r.System).Saved[r.CustodyKey()].Required {
+		return err
+	}
 	if err != nil {
 		a.cfg.emit("state-failed", r.InstanceSpec, "no snapshot could be taken before deploying generation %d: %v", generation, err)
 	}

@@ -163,7 +163,7 @@ func (a *Agent) save(ctx context.Context, s *state.State, r state.Instance) {
 		d, err = a.dumpBeforeRevert(ctx, s, r, wanted)
 	}
 	if err != nil {
-		a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "saving its state", err)
+		a.stateFailed(ctx, r, reconcile.Failure{Claim: r.Claim}, "saving its state", withChoicesIfRequired(s, r.InstanceSpec, err))
 		return
 	}
 	if isOptional && d.Snapshot.ID == "" {

@@ -324,6 +324,8 @@ type HistoryEntry struct {
 	Outcome    string    `json:"outcome"` // running|settled|rolled_back|superseded|aborted|stuck|failed
 	// Continued marks a superseded generation whose deployment has succeeded, and goes on in a later one, as after a failover.
 	Continued bool `json:"continued,omitempty"`
+	// Snapshots has, by service, the number of the snapshot with the data from before the generation. 0 says that the data got none.
+	Snapshots map[string]uint64 `json:"snapshots,omitempty"`
 	// Both come only with changes=1. The oldest generation that is kept may have no Diff.
 	Diff    *GenerationDiff `json:"diff,omitempty"`
 	Failure *DeployFailure  `json:"failure,omitempty"`
@@ -476,6 +478,8 @@ type PlanRequest struct {
 	Restart []string `json:"restart,omitempty"`
 	// KeepRunning leaves the other services running if one fails and there is no earlier deployment to go back to.
 	KeepRunning bool `json:"keep_running,omitempty"`
+	// NoSnapshot lets a new image or package start even if the data that it can change gets no snapshot: see Plan.MissingSnapshots.
+	NoSnapshot bool `json:"no_snapshot,omitempty"`
 	// AcceptExits lets the deployment succeed if a container exits before it is healthy, unless it is restarted or has dependents.
 	AcceptExits bool `json:"accept_exits,omitempty"`
 	// OneOff is the command for which this deploy starts dependencies and makes volumes. They are placed as if its service were deployed too.
@@ -567,6 +571,9 @@ type Plan struct {
 	SameFailureCost bool `json:"same_failure_cost,omitempty"`
 	// SkippedSnapshots names the services of which Warnings says that their data will get no snapshot before the update.
 	SkippedSnapshots []string `json:"skipped_snapshots,omitempty"`
+	// MissingSnapshots names the services whose data needs a snapshot before a new image or package, and cannot get one; Warnings says why. Without
+	// PlanRequest.NoSnapshot, the deployment would fail.
+	MissingSnapshots []string `json:"missing_snapshots,omitempty"`
 }
 
 // DeployRequest is the body of POST /v1/deploy, for every kind of PlanRequest.

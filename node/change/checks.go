@@ -15,6 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/previews"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -119,10 +120,20 @@ func (n *Deployer) checkPackagesNotEvicted(ctx context.Context, s *state.State, 
 // snapshotForecastTimeout is slightly longer than the time that a node spends scanning files for a forecast.
 const snapshotForecastTimeout = 5 * time.Second
 
-// forecastSnapshots warns about the snapshots before an update that will be skipped, and notes those that will be costly. A node that does not answer yields no
+// forecastSnapshots warns about the snapshots before an update that cannot be taken, and notes those that will be costly. A node that does not answer yields no
 // warning; the deployment then warns when it takes the snapshot.
 func (n *Deployer) forecastSnapshots(ctx context.Context, s *state.State, u *change) (warnings []string) {
 	then, stores := plan.StoresBeforeUpdate(u.plan, s, u.draft)
+	var saved map[string]state.SavedData
+	if then != s {
+		saved = then.UpdateUnderWay(u.plan.System).Saved
+	}
+	for _, component := range state.SortedKeys(saved) {
+		store := query.NewestInstance(then, component)
+		if why := timelines.WhyUnsavable(then, store); saved[component].Required && why != "" {
+			warnings, u.missingSnapshots = append(warnings, timelines.DescribeMissingSnapshot(store, why)), append(u.missingSnapshots, store.Service)
+		}
+	}
 	asked := map[string]map[string]budget.Allowance{}
 	for _, r := range stores {
 		if asked[r.Node] == nil {
@@ -140,6 +151,8 @@ func (n *Deployer) forecastSnapshots(ctx context.Context, s *state.State, u *cha
 	}
 	for _, r := range stores {
 		switch text, isTaken := timelines.DescribeForecast(then, r.InstanceSpec, forecasts[r.Key]); {
+		case !isTaken && saved[r.CustodyKey()].Required:
+			warnings, u.missingSnapshots = append(warnings, text), append(u.missingSnapshots, r.Service)
 		case !isTaken:
 			warnings, u.skippedSnapshots = append(warnings, text), append(u.skippedSnapshots, r.Service)
 		case text != "":

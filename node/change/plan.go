@@ -51,7 +51,7 @@ type change struct {
 	// terms says whether the system of a deploy is a copy, and when it expires.
 	terms state.SetPreview
 
-	skippedSnapshots []string // see api.Plan.SkippedSnapshots
+	skippedSnapshots, missingSnapshots []string // as in api.Plan
 }
 
 // planChange composes the requested change on a State. schemas are those of the request's packages.
@@ -76,7 +76,7 @@ func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 	case state.KindUndeploy:
 		return planUndeploy(s, system, req.Services, req.KeepDependents)
 	case state.KindRollback:
-		return planEffectiveRollback(s, system, req)
+		return planRollback(s, system, req)
 	case requestKindRestore:
 		return planRestore(s, system, req)
 	case requestKindSwitchover:
@@ -114,7 +114,7 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	if err != nil {
 		return change{}, err
 	}
-	d := diff.Draft{Kind: state.KindDeploy, Source: source, Packages: req.Packages, Schemas: schemas}
+	d := diff.Draft{Kind: state.KindDeploy, Source: source, Packages: req.Packages, Schemas: schemas, NoSnapshot: req.NoSnapshot}
 	model, diags := parsed.Model(d.Source)
 	if diags.HasErrors() {
 		return change{}, InvalidModel(diags, d.Source)
@@ -312,7 +312,7 @@ func explainable(m *config.Model, p diff.Plan) []string {
 
 func apiPlan(s *state.State, u change) api.Plan {
 	p := api.Plan{Strangers: u.strangers, System: u.plan.System, Base: u.plan.Base, Digest: u.plan.Digest, Empty: u.same, Changes: []api.Change{}}
-	p.KeepsRunning, p.SkippedSnapshots = u.draft.KeepsRunning, u.skippedSnapshots
+	p.KeepsRunning, p.SkippedSnapshots, p.MissingSnapshots = u.draft.KeepsRunning, u.skippedSnapshots, u.missingSnapshots
 	p.Ingress = view.IngressChanges(u.plan.IngressChanges)
 	p.Warnings = slices.Clone(u.plan.Warnings)
 	if !u.same {

@@ -1,9 +1,7 @@
 package change
 
 import (
-	"bytes"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -14,61 +12,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// planEffectiveRollback is planRollback, but for a stored Compose project it passes over deployments whose undoing would change
-// nothing. Such a deployment comes from a restore, or from an up that only starts or recreates services, and nobody counts it as an update.
-// The flags of a rollback do not change where it leads.
-func planEffectiveRollback(s *state.State, system string, req api.PlanRequest) (change, error) {
-	sys := s.Systems.At(system)
-	settled, _ := s.Intent(system, sys.Settled)
-	if req.To != 0 || sys.Settled != sys.Intent || len(settled.Source.Project) == 0 {
-		return planRollback(s, system, req, req.To)
-	}
-	var to uint64
-	u, err := planRollback(s, system, api.PlanRequest{}, to)
-	for err == nil && !u.changesSecrets {
-		target, _ := s.Intent(system, u.draft.Target)
-		if !u.plan.Empty() && !deploysTheSame(target, settled) {
-			break
-		}
-		if len(diff.SecretsToRestore(s, target).Warnings(false)) > 0 { // the person must learn of those
-			break
-		}
-		earlier, _ := s.Intent(system, s.LastIntentThatRan(system, target.Parent))
-		if len(earlier.Source.Files) == 0 {
-			if undo, failed := timelines.WayBackOf(s, system, sys.Intent-1); failed && req.WithState { // it undoes only what the failed deploy wrote
-				to = undo.Generation
-				break
-			}
-			return change{}, noEarlierDeployment()
-		}
-		to = earlier.Last
-		u, err = planRollback(s, system, api.PlanRequest{}, to)
-	}
-	if !req.WithState && !req.KeepSecrets {
-		return u, err
-	}
-	return planRollback(s, system, req, to)
-}
-
-// deploysTheSame reports whether two intents have the same model and packages. Their containers may still differ, as after down and up.
-func deploysTheSame(a, b state.Intent) bool {
-	return maps.EqualFunc(a.Source.Files, b.Source.Files, bytes.Equal) && maps.Equal(a.Packages, b.Packages) &&
-		slices.Equal(a.Excluded, b.Excluded) && maps.Equal(a.Scaled, b.Scaled)
-}
-
 func noEarlierDeployment() error {
 	return &api.Error{Code: api.CodeNotFound, Message: "there is no earlier deployment to roll back to", Hint: "See isonomia history. To stop all services: isonomia undeploy"}
 }
 
-// planRollback goes back to the intent of the generation to. Without one it goes back to the intent that the newest settled
-// one replaced, or, during a deployment, to the newest settled one.
-func planRollback(s *state.State, system string, req api.PlanRequest, to uint64) (change, error) {
+// planRollback goes back to the intent of the generation req.To, or else to the one that State has recorded for a rollback.
+func planRollback(s *state.State, system string, req api.PlanRequest) (change, error) {
 	s, withdrawn := state.WithoutTrialSecrets(s, system)
-	undo, failed := timelines.WayBackOf(s, system, s.Systems.At(system).Intent-1)
-	mayMeanUndo := failed && req.WithState && req.To == 0
-	target, err := rollbackTarget(s, system, to)
-	if err != nil && mayMeanUndo { // there is nothing earlier that it could mean
-		target, err = rollbackTarget(s, system, undo.Generation)
+	target, err := rollbackTarget(s, system, req.To)
+	sys := s.Systems.At(system)
+	if undo, failed := timelines.WayBackOf(s, system, sys.Intent-1); failed && req.WithState && req.To == 0 {
+		switch {
+		case err != nil || sys.Settled != sys.Intent: // there is nothing else that it could mean
+			target, err = rollbackTarget(s, system, undo.Generation)
+		case len(undo.Services) > 0:
+			return change{}, &api.Error{Code: api.CodeConflict, Message: "nothing was changed: the last deployment has failed, so --with-state could go back to two moments",
+				Hint: fmt.Sprintf("To undo only what the failed deployment did to the data, add --to %d. To also undo the update before it, and discard all that was written since, add --to %d.", undo.Generation, target.Last)}
+		}
 	}
 	if err != nil {
 		return change{}, err
@@ -106,9 +66,6 @@ func planRollback(s *state.State, system string, req api.PlanRequest, to uint64)
 	u.plan.Notes = append(u.plan.Notes, secrets.Notes(req.KeepSecrets)...)
 	if len(withdrawn) > 0 {
 		u.same, u.plan.Notes = false, append(u.plan.Notes, diff.DescribeWithdrawn(withdrawn))
-	}
-	if mayMeanUndo && target.Last != undo.Generation {
-		u.plan.Warnings = append(u.plan.Warnings, fmt.Sprintf("this rollback also undoes the last successful deploy. To undo only the failed deploy's changes to the data, add --to %d", undo.Generation))
 	}
 	return u, nil
 }
@@ -153,16 +110,14 @@ func runningRepair(s *state.State, system string) string {
 
 func rollbackTarget(s *state.State, system string, to uint64) (state.Intent, error) {
 	sys := s.Systems.At(system)
-	number := s.LastIntentThatRan(system, sys.Settled)
+	number := s.RollbackIntent(system)
 	if to != 0 {
 		g, ok := s.Generation(system, to)
 		if !ok {
 			return state.Intent{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("generation %d is not in the history of system %q", to, system), Hint: "See isonomia history."}
 		}
 		number = g.Intent
-	} else if sys.Settled == sys.Intent {
-		number = s.RollbackIntent(system)
-	} else if what := runningRepair(s, system); what != "" {
+	} else if what := runningRepair(s, system); what != "" && sys.Settled != sys.Intent {
 		return state.Intent{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: %s is under way in system %s", what, system),
 			Hint: "Wait until it has ended; see isonomia status. To cancel it, run isonomia abort, or name a generation: isonomia rollback --to GENERATION."}
 	}

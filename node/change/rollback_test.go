@@ -29,7 +29,7 @@ func TestRollbacksPassOverWhatIsNoUpdate(t *testing.T) {
 	deploy(1)
 	requests := []api.PlanRequest{{}, {WithState: true}, {KeepSecrets: true}}
 	for _, req := range requests {
-		if _, err := planEffectiveRollback(c.S, "default", req); err == nil || err.Error() != noEarlierDeployment().Error() {
+		if _, err := planRollback(c.S, "default", req); err == nil || err.Error() != noEarlierDeployment().Error() {
 			t.Errorf("with state: %v, keeping secrets: %v: a rollback before any update: %v", req.WithState, req.KeepSecrets, err)
 		}
 	}
@@ -38,7 +38,7 @@ func TestRollbacksPassOverWhatIsNoUpdate(t *testing.T) {
 	deploy(2)
 	deployAs(2, 3) // the same model with other instances, like the new containers after down and up
 	for _, req := range requests {
-		u, err := planEffectiveRollback(c.S, "default", req)
+		u, err := planRollback(c.S, "default", req)
 		if err != nil || u.draft.Target != 2 || req.WithState != (len(u.plan.Returns) == 1) {
 			t.Errorf("with state: %v, keeping secrets: %v: goes to deployment %d, and restores %v: %v", req.WithState, req.KeepSecrets, u.draft.Target, u.plan.Returns, err)
 		}
@@ -72,7 +72,7 @@ func TestRollbackWithStateUndoesOnlyTheFailedDeploy(t *testing.T) {
 	c.Fail("db")
 	c.Decide()
 	c.Settle()
-	if u, err := planEffectiveRollback(c.S, "default", api.PlanRequest{WithState: true}); err != nil || u.draft.Target != 2 {
+	if u, err := planRollback(c.S, "default", api.PlanRequest{WithState: true}); err != nil || u.draft.Target != 2 {
 		t.Errorf("it goes to deployment %d: %v", u.draft.Target, err)
 	}
 }
@@ -93,7 +93,7 @@ func TestRollbackPassesOverSwitchoversOnly(t *testing.T) {
 		deploy(3, diff.Draft{Why: "promote the new checkout to production"})
 		deploy(3, diff.Draft{Why: "promote db on n2", Switchover: stored > 24})
 		c.Upgrade()
-		if u, err := planEffectiveRollback(c.S, "default", api.PlanRequest{}); err != nil || u.draft.Target != 2 {
+		if u, err := planRollback(c.S, "default", api.PlanRequest{}); err != nil || u.draft.Target != 2 {
 			t.Errorf("stored with version %d: the rollback goes to deployment %d instead of 2: %v", stored, u.draft.Target, err)
 		}
 	}
@@ -121,10 +121,10 @@ func TestRollbackDoesNotCancelARepair(t *testing.T) {
 		d, text := running.draft, version(running.version)
 		d.ID, d.Source, d.At = "running", modeltest.Source(text), modeltest.Epoch
 		c.Must(c.Plan(text).Commands(d)...)
-		if _, err := planEffectiveRollback(c.S, "default", api.PlanRequest{}); running.refuses != (api.CodeOf(err) == api.CodeConflict) {
+		if _, err := planRollback(c.S, "default", api.PlanRequest{}); running.refuses != (api.CodeOf(err) == api.CodeConflict) {
 			t.Errorf("a rollback during %s: %v", name, err)
 		}
-		if _, err := planEffectiveRollback(c.S, "default", api.PlanRequest{To: 1}); err != nil {
+		if _, err := planRollback(c.S, "default", api.PlanRequest{To: 1}); err != nil {
 			t.Errorf("a rollback to a generation during %s: %v", name, err)
 		}
 	}

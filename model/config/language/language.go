@@ -187,7 +187,7 @@ var Blocks = byName(
 		{"freeze", "whether to pause the program while a snapshot is taken, instead of restarting it", `true`, "`true` only with `second_copy` and without `every`"},
 		{"second_copy", "keep a [recent copy](../guides/SNAPSHOTS.md#the-second-copy) of the data on another manager, if a manager has enough free disk space", `true`, "`false`; `true` in a new Compose project"},
 		{"offsite", "`false`: keep the data out of backups on remotes. `true`: back up a host path even above 100 GB", `false`, "`true`"},
-		{"at_upgrade", "`true`: an update that could damage the data fails unless a snapshot is taken first. `false`: no snapshot is taken before an update", `true`, "a snapshot is taken [if it costs little](../guides/SNAPSHOTS.md#before-an-upgrade)"},
+		{"at_upgrade", "`true`: an update that could damage the data fails unless a snapshot is taken first. `false`: no snapshot is taken before an update", `true`, "only [a new package or image](../guides/SNAPSHOTS.md#before-an-upgrade) needs the snapshot"},
 		{"mirror", "copy every write [to a second node](../guides/MIRROR.md), which takes over if the first node fails", `true`, "`false`"},
 		{"strict", "with `mirror`: whether writes wait while the second node is unavailable", `true`, "`false`"},
 		{"mirror_free", "with `mirror`: how much free space to keep on the mirror's disk", `"20GiB"`, "up to 4 GiB, if both nodes have enough free disk space"},

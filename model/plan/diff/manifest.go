@@ -26,6 +26,7 @@ type Manifest struct {
 	Placements []Placement // only for the services whose placement the user asked to have explained
 	Ingresses  []state.Ingress
 	Paths      []PathUse
+	ConnectsTo map[string][]string // the services that each service connects to
 }
 
 // Publish adds ingresses to a manifest and to its digest.

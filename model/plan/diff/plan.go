@@ -12,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
@@ -91,6 +92,10 @@ type Plan struct {
 	Reloads        []state.Reload
 	// Paths lists the host paths that nodes must check before containers mount them: see JudgePath.
 	Paths []PathUse
+	// Endangered has the data that the plan can change, if it is that of a deploy or a rollback.
+	Endangered map[string]state.SavedData
+
+	isProjectAfterUpgrade bool // its Begin may say ChangesNothing
 }
 
 // Empty reports whether the plan changes nothing.
@@ -115,6 +120,10 @@ func (all instanceSpecsByKey) serviceNames() map[string]bool {
 // Diff returns the plan from the newest generation of a system to a manifest.
 func Diff(s *state.State, system string, m Manifest) Plan {
 	p := Plan{System: system, Base: s.Systems.At(system).Generation, Digest: m.Digest, Reserve: m.Reserve, Returns: m.Returns, Moves: m.Moves, Warnings: m.Warnings, Notes: m.Notes, Moved: m.Moved, Paths: m.Paths}
+	if s.IsUpgraded() { // a node of the latest release cannot read these
+		p.isProjectAfterUpgrade = m.OfCompose
+		p.Endangered = timelines.Endangered(s, timelines.Update{System: system, Instances: m.Instances, ConnectsTo: m.ConnectsTo, Policies: m.Policies, IsProject: m.OfCompose})
+	}
 	now, wanted := make(instanceSpecsByKey, len(m.Instances)), make(instanceSpecsByKey, len(m.Instances))
 	for i := range m.Instances {
 		wanted[m.Instances[i].Key] = &m.Instances[i]
@@ -541,6 +550,8 @@ type Draft struct {
 	AcceptsExits    bool
 	// StopTimeout is as in state.Generation.
 	StopTimeout time.Duration
+	// NoSnapshot lets a new image or package start even if the data that it can change gets no snapshot.
+	NoSnapshot bool
 }
 
 // PartBytes limits the encoded size of a state.Part, which is one Raft log entry of a deployment.
@@ -557,6 +568,10 @@ func (p Plan) Commands(pr Draft) []state.Command {
 	s := planPartSplitter{id: pr.ID, cur: state.Part{Proposal: pr.ID}}
 	s.addPlanChanges(p)
 	s.addIngressChanges(p)
+	if pr.Kind == state.KindDeploy || pr.Kind == state.KindRollback {
+		begin.ChangesNothing = p.Empty() && p.isProjectAfterUpgrade
+		s.addEndangered(p.Endangered, pr.Kind == state.KindDeploy && !pr.NoSnapshot)
+	}
 	for _, name := range state.SortedKeys(pr.Source.Files) {
 		s.addSourceFile(name, pr.Source.Files[name])
 	}
@@ -707,6 +722,18 @@ func (s *planPartSplitter) addDataPolicy(service string, p state.StatePolicy) {
 		s.cur.Policies = map[string]state.StatePolicy{}
 	}
 	s.cur.Policies[service] = p
+}
+
+func (s *planPartSplitter) addEndangered(all map[string]state.SavedData, mayRequire bool) {
+	for _, component := range state.SortedKeys(all) {
+		saved := all[component]
+		saved.Required = saved.Required && mayRequire
+		s.reserveBytesInPart(len(component) + query.EncodedSize(saved))
+		if s.cur.Saved == nil {
+			s.cur.Saved = map[string]state.SavedData{}
+		}
+		s.cur.Saved[component] = saved
+	}
 }
 
 func (s *planPartSplitter) finishCurrentPart() {

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -241,18 +241,20 @@ func OfManager(ctx context.Context, s *state.State) error {
 }
 
 // OfUser returns an error unless a request comes from a manager, or from a node with the service or one of its
-// dependents, also one that reaches its data through an image.
+// dependents. During an update that endangers the service's data, any node of its system counts, because each waits for that snapshot.
 func OfUser(ctx context.Context, s *state.State, system, service string) error {
+	hasInstance := false
 	for _, r := range s.Instances.Prefix(Node(ctx) + "/") {
 		for _, on := range r.DependsOn {
 			if d, ok := s.Dependency(on); ok && d.System == system && d.Service == service {
 				return nil
 			}
 		}
-		for _, d := range query.StatesBehind(s, r.InstanceSpec) {
-			if d.System == system && d.Service == service {
-				return nil
-			}
+		hasInstance = hasInstance || r.System == system
+	}
+	for component := range timelines.SavedBy(s, s.UpdateUnderWay(system)) {
+		if _, name, _ := state.SplitCustodyKey(component); name == service && hasInstance {
+			return nil
 		}
 	}
 	return OfHolder(ctx, s, system, service)
