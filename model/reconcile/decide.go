@@ -13,7 +13,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
-	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
@@ -437,10 +436,8 @@ func (d *decision) retry(sys state.System, in state.Intent, failed []state.Insta
 // rollback replaces a running intent by the newest settled one, or by nothing the first time.
 func (d *decision) rollback(in state.Intent, ending state.Outcome, why string, fault state.Fault) {
 	sys := d.s.Systems.At(in.System)
-	target, _ := d.s.Intent(in.System, sys.Settled)
-	specs, _ := query.IntentInstances(d.s, target)
 	before, withdrawn := state.WithoutTrialSecrets(d.s, in.System)
-	m, diags := plan.ComposeRollback(before, in.System, sys.Settled, timelines.UndoReturns(d.s, specs))
+	back, diags := plan.ComposeAutomaticRollback(before, in.System, fault.Service)
 	if diags.HasErrors() {
 		d.stuck(sys, in, fmt.Sprintf("%s; it cannot be rolled back: %s. %s", why, diags.Error(), diags[0].Hint))
 		d.adapt(sys, in) // until a person acts, what still works must be able to leave a dead node
@@ -449,7 +446,8 @@ func (d *decision) rollback(in state.Intent, ending state.Outcome, why string, f
 	if len(withdrawn) > 0 {
 		why += "; " + diff.DescribeWithdrawn(withdrawn)
 	}
-	d.propose(diff.Diff(before, in.System, m), diff.Draft{Kind: state.KindAuto, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
+	why, target := strings.Join(slices.Insert(back.Kept, 0, why), "; "), back.Target
+	d.propose(diff.Diff(before, in.System, back.Manifest), diff.Draft{Kind: state.KindAuto, Source: target.Source, Packages: target.Packages, Schemas: target.Schemas,
 		Excluded: target.Excluded, Scaled: target.Scaled, Target: sys.Settled, By: in.By, Why: why, Origin: target.Origin, Ending: ending, Reason: why, Failed: fault,
 		WithdrawsSecrets: len(withdrawn) > 0})
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
-// checkNoVolumeDataAbandoned refuses a plan that would leave a volume's data behind, or with AbandonVolumes only warns. Automatic rollbacks and
-// adaptations skip this check, because no user could confirm.
+// checkNoVolumeDataAbandoned refuses a plan that would leave a volume's data behind, or with AbandonVolumes only warns. An automatic rollback
+// keeps such mounts instead: see plan.ComposeAutomaticRollback.
 func (n *Deployer) checkNoVolumeDataAbandoned(ctx context.Context, s *state.State, req api.PlanRequest, p *diff.Plan) error {
 	changes := plan.ImageChanges(p, s)
 	if len(changes) == 0 {
