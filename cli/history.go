@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -91,6 +92,17 @@ func renderGeneration(system string, e api.HistoryEntry, p painter, width int) s
 	}
 	if e.Diff != nil {
 		text += renderIngressChanges(e.Diff.Ingress, p, width)
+	}
+	var saved []string
+	for _, service := range state.SortedKeys(e.Snapshots) {
+		if n := e.Snapshots[service]; n == 0 {
+			saved = append(saved, "none of "+service)
+		} else {
+			saved = append(saved, service+"@"+number(n))
+		}
+	}
+	if len(saved) > 0 {
+		text += "\nSnapshots of the data from before this generation: " + oneLine(strings.Join(saved, ", ")) + "\n"
 	}
 	f := e.Failure
 	if f == nil {

@@ -48,6 +48,9 @@ const (
 	// An automatic repair or a rollback keeps failing, or a deployment has made no progress for 5 minutes. Remove the cause that the
 	// message reports.
 	DeploymentStuck Code = "deployment_stuck"
+	// An update has failed, and the earlier version does not run on the data that the update has left. `isonomia rollback --with-state` restores
+	// the data from before the update, and discards what was written since.
+	RollbackNeedsData Code = "rollback_needs_data"
 	// No instance of a service is known to be serving. An instance on an unreachable node may still be running, unless the service has a
 	// [lease](../guides/FAILOVER.md#one-instance-only).
 	ServiceUnavailable Code = "service_unavailable"

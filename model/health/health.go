@@ -26,7 +26,7 @@ var severitiesByUrgency = []Severity{Critical, Warning, Info}
 var defaultSeverities = map[Code]Severity{
 	NoQuorum: Critical, QuorumAtRisk: Warning, SingleVoter: Info,
 	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, ServiceFillsDisk: Critical, DiskFilling: Warning, NodeFaulty: Critical, ClockOffset: Warning,
-	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
+	DeploymentStuck: Warning, RollbackNeedsData: Critical, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
 	InstanceCrashing: Warning, InstanceUnhealthy: Warning, InstanceFailed: Warning, LogsUnsent: Warning, PortUnanswered: Warning, NodesUnequipped: Info,
 	Unprotected: Warning, WritesBlocked: Critical, ReplicasMissing: Warning, ReplicaFailing: Warning, ReplicaMisplaced: Warning, FailoverBlocked: Critical,
 	ArchiveStuck: Warning, ArchiveGap: Warning, CollationChanged: Warning, PrimaryFailing: Critical, CommitsLost: Critical,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/plan/inventory"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 )
 
 const (
@@ -57,15 +58,32 @@ func (e *problemChecker) checkDeployment(system string, lastChange time.Time) {
 	if in.At.After(lastChange) {
 		lastChange = in.At
 	}
+	g, _ := e.s.Generation(system, sys.Generation)
 	switch waits := state.CanSettle(e.s, system); {
+	case in.Kind == state.KindAuto && e.checkWayBack(in):
 	case in.Outcome == state.Stuck:
-		g, _ := e.s.Generation(system, sys.Generation)
 		e.addProblem(Problem{Code: DeploymentStuck, System: system, Since: g.At, Hint: "isonomia history",
 			Message: fmt.Sprintf("the deployment of generation %d is stuck: %s", sys.Generation, in.Reason)})
 	case in.Outcome == state.Running && sys.Settled != sys.Intent && waits != "" && e.seen.Now.Sub(lastChange) > deploymentStallTimeout:
 		e.addProblem(Problem{Code: DeploymentStuck, System: system, Since: lastChange, Hint: "isonomia events",
 			Message: fmt.Sprintf("the deployment of generation %d makes no progress: %s", sys.Generation, waits)})
 	}
+}
+
+// checkWayBack reports a problem, and returns true, if the earlier version does not run after an automatic rollback, and its data can be restored.
+func (e *problemChecker) checkWayBack(rollback state.Intent) bool {
+	isFailing := rollback.Outcome == state.Stuck || slices.ContainsFunc(e.problems, func(p Problem) bool {
+		return p.System == rollback.System && (p.Code == InstanceFailed || p.Code == InstanceCrashing)
+	})
+	if !isFailing {
+		return false
+	}
+	back, _ := timelines.WayBackOf(e.s, rollback.System, rollback.Number-1)
+	if len(back.Services) > 0 {
+		e.addProblem(Problem{Code: RollbackNeedsData, System: rollback.System, Since: rollback.At, Hint: back.Command(),
+			Message: "a deployment has failed, and the earlier version does not run either: " + back.Cause()})
+	}
+	return len(back.Services) > 0
 }
 
 func (e *problemChecker) checkInstance(r *state.Instance) {

@@ -235,6 +235,13 @@ func HistoryEntry(s *state.State, g state.Generation) api.HistoryEntry {
 	if g.Outcome != "" && g.Number != s.Systems.At(g.System).Generation { // the newest one also shows later trouble
 		e.Outcome, e.Continued = string(g.Outcome), false
 	}
+	for component, saved := range g.Saved {
+		if e.Snapshots == nil {
+			e.Snapshots = map[string]uint64{}
+		}
+		_, service, _ := state.SplitCustodyKey(component)
+		e.Snapshots[service] = saved.Snapshot
+	}
 	if _, wasRefused := state.RollbackOfRestart(s, g); wasRefused {
 		e.Outcome = string(state.RolledBack)
 	}
@@ -262,7 +269,7 @@ func RefusedRestarts(s *state.State, in state.Intent) (all []api.RefusedRestart)
 	return all
 }
 
-// IsOver reports whether an intent, and its rollback if there is one, are finished.
+// IsOver reports whether an intent, and its rollback if there is one, are finished, or wait for a person.
 func IsOver(s *state.State, system string, number uint64) bool {
 	in, ok := Watched(s, system, number)
 	newest, _ := s.Intent(system, s.Systems.At(system).Intent)
@@ -270,9 +277,10 @@ func IsOver(s *state.State, system string, number uint64) bool {
 	case !ok && newest.Number < number:
 		return false // this node has not seen it yet
 	case in.Outcome == state.RolledBack || in.Outcome == state.Aborted:
-		return newest.Outcome.Final()
+		return newest.Outcome != state.Running
 	}
-	return in.Outcome.Final()
+	cannotGoBack := in.Outcome == state.Stuck && !in.KeepsRunning && in.Kind != state.KindAuto && s.Systems.At(system).Settled != in.Number
+	return in.Outcome.Final() || cannotGoBack
 }
 
 // Ways returns the nodes on which a reserved port is an address, and how each routes its connections.
