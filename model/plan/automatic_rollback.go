@@ -34,14 +34,16 @@ func ComposeAutomaticRollback(s *state.State, system, culprit string) (back Auto
 	if back.Manifest, diags = ComposeRollback(s, system, sys.Settled, returns); diags.HasErrors() {
 		return back, diags
 	}
+	if user, database := databaseHiddenBy(s, back.Manifest, system); user != "" {
+		return back, cannotHide(user, database, "isonomia rollback")
+	}
 	failed, _ := s.Intent(system, sys.Intent)
 	failedModel, _ := StoredModel(config.ParseKnown, s, failed)
 	hidden := mountsHiddenBy(s, cmp.Or(failedModel, &config.Model{}), back.Manifest, system, culprit)
 	if len(hidden) == 0 {
 		return back, diags
 	}
-	refusal := config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("%s may have written to %s, which its earlier version would not see", hidden[0].Service, hidden[0].describe(s)),
-		"Deploy a version that works. To go back without those writes: isonomia rollback --abandon-volumes")}
+	refusal := cannotHide(hidden[0].Service, hidden[0].describe(s), "isonomia rollback --abandon-volumes")
 	earlierModel, _ := StoredModel(config.ParseKnown, s, back.Target) // ComposeRollback has parsed it
 	back.Target = withMountsOf(back.Target, earlierModel, failed, failedModel, hidden)
 	m, diags := StoredModel(config.ParseKnown, s, back.Target)
@@ -66,6 +68,36 @@ func ComposeAutomaticRollback(s *state.State, system, culprit string) (back Auto
 	}
 	back.Kept = slices.Compact(back.Kept)
 	return back, diags
+}
+
+func cannotHide(service, data, command string) config.Diagnostics {
+	return config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("%s may have written to %s, which its earlier version would not see", service, data),
+		"Deploy a version that works. To go back without those writes: "+command)}
+}
+
+// databaseHiddenBy returns a service that serves on a new database, and that the manifest back would return to the one which that has replaced.
+func databaseHiddenBy(s *state.State, back diff.Manifest, system string) (user, database string) {
+	earlier := map[string]state.InstanceSpec{}
+	for _, r := range back.Instances {
+		earlier[r.Service] = r
+	}
+	isDatabase := func(r state.InstanceSpec) bool { return r.HasSnapshots() && r.Spec.Type != types.Volume }
+	wasRemoved := func(on string) bool {
+		name := query.DependencyService(on, s.Specs.Ref(on))
+		_, stays := query.WantedInstance(s, system, name)
+		return isDatabase(earlier[name]) && !stays
+	}
+	for r := range s.SystemRefs(system) {
+		if r.Obsolete || r.Phase != state.Active || !slices.ContainsFunc(earlier[r.Service].DependsOn, wasRemoved) {
+			continue
+		}
+		for _, on := range r.DependsOn {
+			if d, _ := s.Dependency(on); isDatabase(d.InstanceSpec) && earlier[d.Service].Key == "" {
+				return r.Service, d.Service
+			}
+		}
+	}
+	return "", ""
 }
 
 // dataMount is a volume or host path that a service mounts.
@@ -180,6 +212,9 @@ func withMountsOf(target state.Intent, earlier *config.Model, failed state.Inten
 	var added []string
 	target.Source.Files, added = config.CopyMounts(target.Source.Files, earlier, failed.Source.Files, failedModel, paths)
 	target.Excluded = slices.DeleteFunc(slices.Clone(target.Excluded), func(name string) bool { return slices.Contains(added, name) })
+	if target.Source.Declared != nil {
+		target.Source.Declared = slices.Compact(slices.Sorted(slices.Values(slices.Concat(target.Source.Declared, added))))
+	}
 	target.Packages = withEntriesOf(target.Packages, failed.Packages, added)
 	target.Source.Labels = withEntriesOf(target.Source.Labels, failed.Source.Labels, added)
 	target.Source.VolumeNames = withEntriesOf(target.Source.VolumeNames, failed.Source.VolumeNames, added)

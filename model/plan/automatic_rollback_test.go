@@ -15,12 +15,15 @@ func TestAutomaticRollbackKeepsTheMountsThatHaveWrites(t *testing.T) {
 	volume := func(name, at string) place {
 		return place{volumes: volumeService(name), blocks: fmt.Sprintf("volume \"data\" {\n from = %q\n path = %q\n}\n", name, at)}
 	}
+	database := func(name string) place {
+		return place{volumes: modeltest.Service(name, "state {}"), blocks: fmt.Sprintf("depends_on = { db = %q }\n", name)}
+	}
 	hostPath := place{volumes: "service \"files\" {\n type = \"volume\"\n host_path = \"/srv/shop\"\n}\n", inRun: `mounts = ["/srv/shop:/data"]`}
 	model := func(version int, p place) string {
 		service := func(name, more string) string {
 			return imageService(name, fmt.Sprintf("%s%srun {\n command = [\"v%d\"]\n %s\n}", more, p.blocks, version, p.inRun))
 		}
-		return p.volumes + service("web", "") + service("worker", "depends_on = [\"search\"]\n") +
+		return p.volumes + service("web", "") + service("worker", "activates_after = [\"search\"]\n") +
 			imageService("search", fmt.Sprintf("depends_on = [\"web\"]\nrun { command = [\"v%d\"] }", version))
 	}
 	for name, row := range map[string]struct {
@@ -33,6 +36,7 @@ func TestAutomaticRollbackKeepsTheMountsThatHaveWrites(t *testing.T) {
 		"a volume has become a host path": {volume("shop", "/data"), hostPath, "search", "[/srv/shop]"},
 		"another volume":                  {volume("old", "/data"), volume("new", "/data"), "search", "[new]"},
 		"another directory of the volume": {volume("old", "/data"), place{volumes: volumeService("old"), blocks: "volume \"data\" {\n from = \"old\"\n path = \"/data\"\n subpath = \"new\"\n}\n"}, "search", "[old]new"},
+		"a renamed database":              {database("rooms"), database("room-list"), "search", "stuck"},
 		"the first volume":                {place{}, volume("new", "/data"), "search", "[new]"},
 		"the service has never served":    {hostPath, volume("shop", "/data"), "web", "[/srv/shop]"},
 		"the same volume":                 {volume("old", "/data"), volume("old", "/data"), "search", "[old]"},
@@ -61,7 +65,7 @@ func TestAutomaticRollbackKeepsTheMountsThatHaveWrites(t *testing.T) {
 			}
 			c.Decide()
 			if in := c.Intent(c.S.Systems.At("default").Intent); row.want == "stuck" || in.Outcome == state.Stuck {
-				if row.want != "stuck" || in.Kind != state.KindDeploy || !strings.Contains(in.Reason, "rollback --abandon-volumes") {
+				if row.want != "stuck" || in.Kind != state.KindDeploy || !strings.Contains(in.Reason, "To go back without those writes") {
 					t.Fatalf("the %s is %s: %s", in.Kind, in.Outcome, in.Reason)
 				}
 				return
