@@ -43,13 +43,19 @@ func (c *composer) checkReplicaConversions() {
 		switch held := c.in.State.Custody.At(source); {
 		case source == "":
 		case slices.ContainsFunc(c.in.Returns, func(r state.Return) bool { return r.Service == s.Name }):
-			c.fail(s.Range, fmt.Sprintf("the data of %q moved to %s when replicas were added or removed, and cannot be moved back and restored from a snapshot in one step", s.Name, holder),
-				fmt.Sprintf("Roll back without --with-state, and then run: isonomia restore %s.", s.Name))
+			c.diags = append(c.diags, CannotConvertAndRestore(s.Name, source))
 		case !c.in.Adapt && (held.Node == "" || held.Wanted != ""):
 			c.fail(s.Range, fmt.Sprintf("the replicas of %q cannot be changed yet: its data must first be restored from a snapshot of %s", s.Name, holder),
 				"First deploy without changing replicas. Then change replicas in a second deployment.")
 		}
 	}
+}
+
+// CannotConvertAndRestore is the refusal of a rollback with data across a conversion. source is the component that has the service's data now.
+func CannotConvertAndRestore(service, source string) config.Diagnostic {
+	_, holder, _ := state.SplitCustodyKey(source)
+	return config.Problem(config.NoRange, fmt.Sprintf("the data of %q moved to %s when replicas were added or removed, and cannot be moved back and restored from a snapshot in one step", service, holder),
+		fmt.Sprintf("Roll back without --with-state, and then run: isonomia restore %s.", service))
 }
 
 func (c *composer) checkPostgresImageServer(s *config.Service) {

@@ -5,8 +5,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -38,6 +40,12 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 	s, _ = state.WithRestoredSecrets(s, system, restored) // SecretsToRestore has checked that they are kept
 	var returns []state.Return
 	if req.WithState {
+		specs, _ := query.IntentInstances(s, target)
+		for _, r := range specs {
+			if source := s.ConversionSource(r); r.Managed && source != "" {
+				return change{}, InvalidModel(config.Diagnostics{plan.CannotConvertAndRestore(r.Service, source)}, target.Source)
+			}
+		}
 		var lack []string
 		if returns, lack = timelines.ChooseReturns(s, system, target); len(returns) == 0 || len(lack) > 0 {
 			return change{}, cannotRollBackData(target, lack)
