@@ -3,12 +3,12 @@ package config
 import (
 	"path"
 	"slices"
+	"strconv"
+	"strings"
 
-	"github.com/hashicorp/hcl/v2"
-	"github.com/hashicorp/hcl/v2/hclsyntax"
-	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -76,7 +76,7 @@ func CopyMounts(toFiles map[string][]byte, to *Model, fromFiles map[string][]byt
 }
 
 // editableFiles has the files of a model that are in HCL's native syntax, by name.
-type editableFiles map[string]*hclwrite.File
+type editableFiles map[string]*syntax.EditableFile
 
 func editable(files map[string][]byte) editableFiles {
 	all := editableFiles{}
@@ -84,14 +84,14 @@ func editable(files map[string][]byte) editableFiles {
 		if path.Ext(name) != ".hcl" {
 			continue
 		}
-		if file, diags := hclwrite.ParseConfig(text, name, hcl.InitialPos); !diags.HasErrors() {
+		if file := syntax.Editable(text); file != nil {
 			all[name] = file
 		}
 	}
 	return all
 }
 
-func (files editableFiles) service(name string) (*hclwrite.File, *hclwrite.Block) {
+func (files editableFiles) service(name string) (*syntax.EditableFile, *syntax.EditableBlock) {
 	for _, key := range state.SortedKeys(files) {
 		if block := files[key].Body().FirstMatchingBlock("service", []string{name}); block != nil {
 			return files[key], block
@@ -101,7 +101,7 @@ func (files editableFiles) service(name string) (*hclwrite.File, *hclwrite.Block
 }
 
 // mountPathOf returns the path at which a volume or mount block mounts something, or "".
-func mountPathOf(b *hclwrite.Block) string {
+func mountPathOf(b *syntax.EditableBlock) string {
 	if b.Type() == "mount" && len(b.Labels()) == 1 {
 		return path.Clean(b.Labels()[0])
 	}
@@ -109,15 +109,14 @@ func mountPathOf(b *hclwrite.Block) string {
 	if b.Type() != "volume" || at == nil {
 		return ""
 	}
-	expr, _ := hclsyntax.ParseExpression(at.Expr().BuildTokens(nil).Bytes(), "", hcl.InitialPos) // it was parsed as part of its file
-	if v, diags := expr.Value(nil); !diags.HasErrors() && v.Type() == cty.String && !v.IsNull() {
-		return path.Clean(v.AsString())
+	if text, err := strconv.Unquote(strings.TrimSpace(string(at.Expr().BuildTokens(nil).Bytes()))); err == nil {
+		return path.Clean(text)
 	}
 	return ""
 }
 
 // setHostMounts gives a service other host paths, with the settings that the service original has for host paths.
-func setHostMounts(service, original *hclwrite.Block, mounts []rights.Mount) {
+func setHostMounts(service, original *syntax.EditableBlock, mounts []rights.Mount) {
 	run := service.Body().FirstMatchingBlock("run", nil)
 	if run == nil {
 		run = service.Body().AppendNewBlock("run", nil)

@@ -44,6 +44,21 @@ func Tokens(text []byte) hclsyntax.Tokens {
 	return tokens
 }
 
+// An EditableFile and its blocks can be changed, and written again with their comments.
+type (
+	EditableFile  = hclwrite.File
+	EditableBlock = hclwrite.Block
+)
+
+// Editable parses a file in the native syntax for editing. It returns nil if the text is invalid, or not safe to parse.
+func Editable(text []byte) *EditableFile {
+	if !isSafe(text) {
+		return nil
+	}
+	file, _ := hclwrite.ParseConfig(text, "", hcl.InitialPos) // nil after an error
+	return file
+}
+
 func isSafe(text []byte) bool {
 	safe, too := safePrefixToParse(text, "", hcl.InitialPos, hclsyntax.LexConfig, inBody)
 	return too == nil && len(safe) == len(text)
