@@ -5,6 +5,7 @@ package testcluster
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -136,6 +137,26 @@ func TestMirrorLosesItsNodeInARollback_Long(t *testing.T) {
 	deployed(t, p.up(notesServer, ""))
 	p.note("plain stranded", "")
 	p.awaitNoMirror()
+}
+
+// TestMirrorSavesItsReplicaFromAResetPrimary_Long: the replica has rebooted too, so it cannot take over.
+func TestMirrorSavesItsReplicaFromAResetPrimary_Long(t *testing.T) {
+	p := startNotesSite(t, "mirror: true, backups: {second_copy: false, take_over: never}")
+	primary, replica := p.awaitPair()
+	const dir = "/state/notes/mirror-disk@mirror"
+	p.note("", "old")
+	onNode(t, primary, fmt.Sprintf("cd %s; xfs_freeze -f mount; cp --sparse=always data.img %s/night.img; xfs_freeze -u mount", dataDir+dir, dataDir))
+	p.prints("app", "echo late > /files/photo", "")
+	onNode(t, primary, "sync -f "+dataDir+dir+"/mount")
+	replica.PowerOff()
+	primary.PowerOff()
+	succeeded(t, os.Rename(primary.machine.disk+"/night.img", primary.machine.disk+dir+"/data.img"))
+	primary.Revive()
+	replica.Revive()
+	awaitOutput(t, p.node, "before it is overwritten", "events", "--system", p.system)
+	p.awaitPair()
+	says(t, cli(t, p.node, "snapshots", "salvage", "--system", p.system, "volume-files@1", "photo"), 0, "brought back")
+	p.prints("app", "cat /files/photo", "late")
 }
 
 // TestMirroredDataOutliveTheirDisk_Long goes on from snapshots twice: without the primary, and without the cluster.

@@ -52,6 +52,8 @@ type mirrorCopyRecord struct {
 	reconcile.MirrorNotes
 	// Secret is generated anew for each partner node. If both copies of the mirror have the same secret, DRBD knows which of their blocks differ.
 	Secret string `json:"secret,omitempty"`
+	// FormerSecret is the Secret that the copy had when it forgot its partner. A primary that still has it has kept its disk since.
+	FormerSecret string `json:"former_secret,omitempty"`
 	// Token proves that this copy of the mirror was stopped cleanly (see state.CleanStop). It is cleared at the next start.
 	Token string `json:"token,omitempty"`
 }

@@ -97,6 +97,9 @@ func (x *mirror) followPrimary(ctx context.Context, s *state.State, own reconcil
 	if own.MustBeSaved() {
 		return x.snapshotAndRemoveCopy(ctx, own)
 	}
+	if own.Disk != reconcile.NoDisk && x.cachedRecord.Load().mayBeNewerThan(offer) {
+		return x.saveBeforeOverwrite(ctx, own, offer) // the next step decides anew, because the roles may change meanwhile
+	}
 	if err := x.resizeToMatchPrimary(ctx, offer.Size, isKnown); err != nil {
 		return err
 	}

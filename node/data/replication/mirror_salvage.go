@@ -50,6 +50,23 @@ func (x *mirror) saveDifferingCopy(ctx context.Context, me state.Replica) error 
 	return asTransient(x.propose(ctx, state.ReportCopySaved{Component: x.component, Node: x.cfg.Node, Base: me.Revision}))
 }
 
+// saveBeforeOverwrite snapshots a replica whose primary may have been reset to older data, and records that this primary may overwrite it.
+func (x *mirror) saveBeforeOverwrite(ctx context.Context, own reconcile.MirrorCopy, offer MirrorOffer) error {
+	if err := x.updateCopyRecord((*mirrorCopyRecord).forgetPartner); err != nil { // reading the disk replays its journal, of which DRBD learns nothing
+		return err
+	}
+	if err := x.snapshotWithBackoff(ctx, own); err != nil {
+		return err
+	}
+	x.emitEvent(api.EventReplica, x.component, "the mirror's primary has crashed or was reset to older data, so the replica on %s was saved before it is overwritten; "+
+		"to see what a stray snapshot has and the service lacks: isonomia snapshots salvage SERVICE@NUMBER",
+		x.cfg.Cluster.State().NodeName(x.cfg.Node))
+	if err := x.updateCopyRecord(func(n *mirrorCopyRecord) { n.FormerSecret = offer.Secret }); !errors.Is(err, fs.ErrNotExist) { // a damaged copy has been set aside
+		return err
+	}
+	return nil
+}
+
 // snapshotWithBackoff snapshots the services' data on this copy. After a failure, it refuses to try again for a while.
 func (x *mirror) snapshotWithBackoff(ctx context.Context, own reconcile.MirrorCopy) error {
 	if time.Now().Before(x.retryAfter) {

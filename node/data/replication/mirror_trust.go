@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -17,7 +18,13 @@ import (
 // forgetPartner makes the next DRBD connection compare all blocks, whether this copy is the primary or the replica.
 func (n *mirrorCopyRecord) forgetPartner() {
 	n.Partner = ""
-	n.Secret = ""
+	n.Secret, n.FormerSecret = "", cmp.Or(n.Secret, n.FormerSecret)
+}
+
+// mayBeNewerThan reports whether the primary that makes an offer has stopped trusting its disk since it was last connected with this copy. Nobody can
+// tell whether that primary has only crashed, or was reset to older data.
+func (n *mirrorCopyRecord) mayBeNewerThan(offer MirrorOffer) bool {
+	return offer.Secret != cmp.Or(n.Secret, n.FormerSecret)
 }
 
 // checkCleanStop forces a full resynchronisation unless the copy was stopped cleanly. Call it, holding Exclude, before using a copy that was down.
