@@ -3,9 +3,11 @@ package xattr
 
 import (
 	"archive/tar"
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 )
 
@@ -27,6 +29,23 @@ func (n Name) IsKept() bool {
 	const maxBytes = 255
 	rest, isUsers := strings.CutPrefix(string(n), "user.")
 	return n.IsACL() || isUsers && rest != "" && len(n) <= maxBytes && !strings.Contains(rest, "\x00")
+}
+
+// IsPrivileged reports whether only root can set the attribute, and yet it belongs to the data, as capabilities and Samba's security.NTACL do. The
+// labels and signatures of the kernel's security modules belong to the machine.
+func (n Name) IsPrivileged() bool {
+	rest, isSecurity := strings.CutPrefix(string(n), "security.")
+	return isSecurity && !strings.HasPrefix(rest, "SMACK64") && !slices.Contains([]string{"selinux", "apparmor", "ima", "evm"}, rest)
+}
+
+// PrivilegedIn returns those names in a result of listxattr(2) for which IsPrivileged holds.
+func PrivilegedIn(list []byte) (names []string) {
+	for name := range bytes.SplitSeq(list, []byte{0}) {
+		if Name(name).IsPrivileged() {
+			names = append(names, string(name))
+		}
+	}
+	return names
 }
 
 // Set has the kept attributes of one file or directory, with their values as Linux stores them.

@@ -1,7 +1,6 @@
 package directory
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/xattr"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/paged"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/scancache"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
@@ -86,7 +86,7 @@ type Visited struct {
 	Kind      tree.Kind // tree.File for a hard link too
 	Size      uint64
 	Unchanged bool // it is a file whose inode is as the cache knows it
-	IsPlain   bool // the scan has opened it, and has found no capability, and neither the flag immutable nor append-only
+	IsPlain   bool // the scan has opened it, and has found no privileged attribute, and neither the flag immutable nor append-only
 }
 
 // Scanned is the result of a scan.
@@ -476,7 +476,7 @@ func (s *scan) meta(e *item, st *fileStat, f *os.File) error {
 	e.Mode, e.Meta = st.mode, st.meta()
 	names, err := listXattrs(f)
 	if err == nil {
-		e.isPlain = !st.isFixed && !bytes.Contains(names, []byte("security.capability"))
+		e.isPlain = !st.isFixed && xattr.PrivilegedIn(names) == nil
 		e.Xattrs, err = readListedXattrs(f, names)
 	}
 	if s.canSkipReadError(err) { // the content matters more

@@ -3,7 +3,6 @@ package statedir
 import (
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"strconv"
@@ -28,12 +27,12 @@ const MarkPrefix = "mark."
 // maxMarks bounds the facts.
 const maxMarks = 10_000
 
-// factOf names the fact about a file. Facts are JSON, which cannot have names that are not UTF-8.
-func factOf(path string) string {
+// factOf names a fact about a file. Facts are JSON, which cannot have names that are not UTF-8.
+func factOf(prefix, path string) string {
 	if utf8.ValidString(path) {
-		return MarkPrefix + path
+		return prefix + path
 	}
-	return MarkPrefix + strconv.Quote(path)
+	return prefix + strconv.Quote(path)
 }
 
 // marksOf returns letters and, after a space, capabilities.
@@ -66,22 +65,41 @@ func (e *Entry) rights() []byte {
 		return nil
 	}
 	var rights [64]byte
-	n, err := unix.Lgetxattr(fmt.Sprintf("/proc/self/fd/%d/%s", e.At.Fd(), e.Name), capabilities, rights[:])
+	n, err := unix.Lgetxattr(e.procPath(), capabilities, rights[:])
 	if err != nil {
 		return nil
 	}
 	return rights[:n]
 }
 
-// SetMarks restores the marks and capabilities that AddMarks recorded. It skips those that the agent may not set: all
+// SetMarks restores the marks, capabilities and attributes that AddMarks recorded. It skips those that the agent may not set: all
 // if it is not root, and some in most containers.
 func SetMarks(dir string, facts map[string]string) error {
+	if err := setAttributes(dir, facts[factOf(attributesPrefix, ".")]); err != nil {
+		return err
+	}
 	for name := range facts {
-		if strings.HasPrefix(name, MarkPrefix) {
-			return Walk(dir, func(e *Entry) error { return e.mark(facts[factOf(e.Path)]) })
+		if strings.HasPrefix(name, MarkPrefix) || strings.HasPrefix(name, attributesPrefix) {
+			return Walk(dir, func(e *Entry) error { return e.setMarks(facts) })
 		}
 	}
 	return nil
+}
+
+// SetMarksOfFile is SetMarks for the snapshot of a single file, which had the name saved.
+func SetMarksOfFile(at *os.File, name, saved string, facts map[string]string) error {
+	e, err := look(at, name, saved)
+	if err != nil {
+		return err
+	}
+	return e.setMarks(facts)
+}
+
+func (e *Entry) setMarks(facts map[string]string) error {
+	if err := setAttributes(e.procPath(), facts[factOf(attributesPrefix, e.Path)]); err != nil {
+		return err
+	}
+	return e.mark(facts[factOf(MarkPrefix, e.Path)])
 }
 
 func (e *Entry) mark(mark string) error {
@@ -108,10 +126,14 @@ func (e *Entry) mark(mark string) error {
 			err = setFlags(f, flags)
 		}
 	}
-	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EROFS) || errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EOPNOTSUPP) {
+	if isNotSettable(err) {
 		return nil
 	}
 	return err
+}
+
+func isNotSettable(err error) bool {
+	return errors.Is(err, unix.EPERM) || errors.Is(err, unix.EROFS) || errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EOPNOTSUPP)
 }
 
 // unmark takes the marks off an entry, and returns the function that puts them on again.

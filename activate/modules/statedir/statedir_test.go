@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
@@ -219,6 +221,36 @@ func TestRights(t *testing.T) {
 	clear(again)
 	if err := surveyMarks(again, other); err != nil || !maps.Equal(facts, again) {
 		t.Errorf("in a copy: %q, %v", again, err)
+	}
+}
+
+func TestSecurityAttributesComeBack(t *testing.T) {
+	t.Parallel()
+	const name = "security.NTACL"
+	dir, other := t.TempDir(), t.TempDir()
+	if err := errors.Join(os.WriteFile(dir+"/file", nil, 0o600), os.WriteFile(other+"/file", nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	paths := []string{"/.", "/file"}
+	for _, path := range paths {
+		if err := unix.Setxattr(dir+path, name, []byte("\x00\xff"+path), 0); err != nil {
+			t.Skip("only root can set such attributes:", err)
+		}
+	}
+	var s Survey
+	if err := errors.Join(s.MarkTop(dir), Walk(dir, s.addEntry)); err != nil {
+		t.Fatal(err)
+	}
+	facts := map[string]string{}
+	s.AddMarks(facts)
+	if err := SetMarks(other, facts); err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range paths {
+		value := make([]byte, 100)
+		if n, err := unix.Getxattr(other+path, name, value); err != nil || string(value[:n]) != "\x00\xff"+path {
+			t.Errorf("%s has %q: %v", path, value, err)
+		}
 	}
 }
 

@@ -69,7 +69,9 @@ func (s *Survey) Count(size uint64) {
 // this file, or nil.
 func (s *Survey) Mark(at *os.File, path string, unchangedSince *Survey) error {
 	if unchangedSince != nil && unchangedSince.omitted == 0 {
-		s.recordFileFlags(path, unchangedSince.marks[factOf(path)])
+		for _, name := range []string{factOf(MarkPrefix, path), factOf(attributesPrefix, path)} {
+			s.recordFact(name, unchangedSince.marks[name])
+		}
 		return nil
 	}
 	e, err := look(at, filepath.Base(path), path)
@@ -81,7 +83,18 @@ func (s *Survey) Mark(at *os.File, path string, unchangedSince *Survey) error {
 
 func (s *Survey) readFlagsAndCapabilities(e *Entry) error {
 	mark, err := marksOf(e)
-	s.recordFileFlags(e.Path, mark)
+	if s.recordFact(factOf(MarkPrefix, e.Path), mark); err != nil {
+		return ignoreNotExist(err)
+	}
+	return s.readAttributes(e.procPath(), e.Path)
+}
+
+// MarkTop records the attributes of the surveyed directory itself, which no walk visits.
+func (s *Survey) MarkTop(dir string) error { return s.readAttributes(dir, ".") }
+
+func (s *Survey) readAttributes(file, path string) error {
+	attributes, err := attributesOf(file)
+	s.recordFact(factOf(attributesPrefix, path), attributes)
 	return ignoreNotExist(err)
 }
 
@@ -92,15 +105,15 @@ func ignoreNotExist(err error) error {
 	return err
 }
 
-func (s *Survey) recordFileFlags(path, mark string) {
+func (s *Survey) recordFact(name, mark string) {
 	switch {
 	case mark == "":
 	case len(s.marks) == maxMarks:
 		s.omitted++
 	case s.marks == nil:
-		s.marks = map[string]string{factOf(path): mark}
+		s.marks = map[string]string{name: mark}
 	default:
-		s.marks[factOf(path)] = mark
+		s.marks[name] = mark
 	}
 }
 
@@ -108,7 +121,7 @@ func (s *Survey) recordFileFlags(path, mark string) {
 func (s *Survey) AddMarks(facts map[string]string) (left []string) {
 	maps.Copy(facts, s.marks)
 	if s.omitted > 0 {
-		left = append(left, fmt.Sprintf("the append-only or immutable flags and the capabilities of %d files", s.omitted))
+		left = append(left, fmt.Sprintf("the append-only or immutable flags, the capabilities and the security.* attributes of %d files", s.omitted))
 	}
 	return left
 }

@@ -71,7 +71,14 @@ func (f *dumpSource) beginGatheringFileFacts(warm *statedir.Survey) func(directo
 		return nil
 	}
 	f.survey = new(statedir.Survey)
+	var topErr error
+	if f.HostPath {
+		topErr = f.survey.MarkTop(f.Dir)
+	}
 	return func(v directory.Visited) error {
+		if topErr != nil {
+			return topErr
+		}
 		if v.Kind == tree.File {
 			f.survey.Count(v.Size)
 		}
