@@ -1,6 +1,8 @@
 package drills
 
 import (
+	"maps"
+
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -43,6 +45,26 @@ func Proof(s *state.State, component string) (proof state.Drill) {
 		}
 	}
 	return proof
+}
+
+// ForgetLostProofs returns the commands that delete the passed drills of backups which a remote no longer has whole. Such a drill says nothing about
+// the backups that have taken their place, so the next drill is due at once.
+func ForgetLostProofs(s *state.State, remote string, isWhole func(backup string) bool) (cmds []state.Command) {
+	for component, record := range s.Drills.All() {
+		at := record.Remotes[remote]
+		if at.Passed.Backup == "" || isWhole(at.Passed.Backup) || !s.Custody.Has(component) {
+			continue
+		}
+		for _, d := range []*state.Drill{&at.Last, &at.Judged, &at.Passed} {
+			if d.Verdict == state.DrillPassed {
+				*d = state.Drill{}
+			}
+		}
+		record.Remotes = maps.Clone(record.Remotes)
+		record.Remotes[remote] = at
+		cmds = append(cmds, state.RecordDrills{Component: component, Drills: record})
+	}
+	return cmds
 }
 
 // LastFailure returns the newest drill of a component that failed, or found that the data has shrunk, and that no later drill has made up for. The

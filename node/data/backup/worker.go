@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -179,15 +181,46 @@ func (w *remoteWorker) runTask(ctx context.Context, s *state.State, task state.R
 		ctx = withListingCache(ctx, r)
 		err = w.prepareTask(ctx, r, task)
 	}
+	var out taskOutcome
 	switch {
 	case err != nil:
-		return taskOutcome{}, err
+		return out, err
 	case task == state.TaskBackup:
-		return w.backUp(ctx, r, s, unsaved)
+		out, err = w.backUp(ctx, r, s, unsaved)
 	case task.Writes():
-		return w.prune(ctx, r, prune)
+		out, err = w.prune(ctx, r, prune)
+	default:
+		out, err = w.checkForDamage(ctx, r, task == state.TaskReadData)
 	}
-	return w.checkForDamage(ctx, r, task == state.TaskReadData)
+	if err == nil || out.backup.ID != "" {
+		err = cmp.Or(w.forgetLostProofs(ctx, r), err)
+	}
+	return out, err
+}
+
+// forgetLostProofs deletes the record of each passed drill whose backup is gone or broken. It runs before a task's outcome is recorded, because a new
+// backup ends all other doubts about the remote.
+func (w *remoteWorker) forgetLostProofs(ctx context.Context, r *Reader) error {
+	s := w.cfg.Replica.State() // before the listing, which therefore has the backups of all these drills
+	if len(s.DrilledBackups(w.remote.Name)) == 0 {
+		return nil
+	}
+	refs, err := r.Backups(ctx)
+	if err != nil {
+		return err
+	}
+	for _, cmd := range drills.ForgetLostProofs(s, w.remote.Name, func(id string) bool {
+		ref := repository.BackupRef{ID: id}
+		return containsBackup(refs, ref) && !containsBackup(w.brokenBackups(), ref)
+	}) {
+		_, err := w.propose(ctx, cmd)
+		if refused, ok := errors.AsType[*state.ResultError](err); ok && refused.Result.Code == state.ErrStale { // a drill has begun or ended meanwhile
+			return w.forgetLostProofs(ctx, r)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // prepareTask checks that this cluster is the remote's writer. For a prune or a check, it also fetches one fresh listing for all steps.
