@@ -15,8 +15,8 @@ func (p *parser) readHostPath(d *serviceDecl, a *attribute) {
 	case !ok:
 	case d.Type != types.Volume || len(d.Packages) > 0:
 		p.rep.fail(a.nameAt, `Add a service with type = "volume" and host_path. To mount the path, use mounts in the run block.`, "only a volume without a package can have a host_path")
-	case !rights.IsDataPath(name):
-		p.rep.fail(a.expr.Range(), "Write an absolute path with an application's data, outside the operating system's directories.", "%.80q cannot be a host_path", name)
+	case !rights.CanBeSaved(name):
+		p.rep.fail(a.expr.Range(), "Write an absolute path other than / and /dev, and outside /proc and /sys.", "%.80q cannot be a host_path", name)
 	case d.OnMirror() || d.Exclusive != nil:
 		p.rep.fail(a.nameAt, "Remove mirror and exclusive, or host_path.", "volume %q has a host_path, so its files stay on one node and it never fails over", d.Name)
 	default:
@@ -32,21 +32,21 @@ func (p *parser) attachHostPaths() {
 		if v.HostPath == "" {
 			continue
 		}
-		isWritten := false
+		isMounted := false
 		for _, s := range p.model.Services {
 			if s.Run == nil {
 				continue
 			}
 			mounts := rights.Mounts(s.Run.Launch)
-			isWritten = isWritten || slices.ContainsFunc(mounts, func(m rights.Mount) bool { return m.From == v.HostPath && !m.ReadOnly })
+			isMounted = isMounted || slices.ContainsFunc(mounts, func(m rights.Mount) bool { return m.From == v.HostPath })
 			isUser := s.Run.Launch.WritesHostPath(v.HostPath) || slices.ContainsFunc(mounts, func(m rights.Mount) bool { return m.Within(v.HostPath) })
 			if isUser && v.State.Managed {
 				s.HostPaths = append(s.HostPaths, v.Name)
 				v.State.SharedPath = v.State.SharedPath || rights.IsWithin(v.HostPath, s.Run.SharedPaths...)
 			}
 		}
-		if !isWritten {
-			p.rep.fail(v.Range, "Write the path as it is in mounts, before the colon.", "volume %q has the host_path %s, but no service mounts that path writable", v.Name, v.HostPath)
+		if !isMounted {
+			p.rep.fail(v.Range, "Write the path as it is in mounts, before the colon.", "volume %q has the host_path %s, but no service mounts that path", v.Name, v.HostPath)
 		}
 		if v.State.Managed {
 			saved = append(saved, v)

@@ -82,13 +82,16 @@ func (c *composer) resolveHostPaths(s *config.Service, r *state.InstanceSpec) {
 		if slices.Contains(snapshots.ReadOnlyHostPaths(r.Spec.Launch, c.hostPathsOn(s, r.Node)), m.From) {
 			c.note("%s is mounted read-only, so it is in no snapshot or backup, and is lost with its disk", m.From)
 		}
+		if !m.ReadOnly && !rights.IsDataPath(m.From) && c.hostPathVolumeOf(m.From) == nil {
+			c.note("%s is not backed up: %s", m.From, snapshots.WhyNotSavedByDefault(m.From, c.in.Model.IsCompose()))
+		}
 		use := diff.PathUse{Mount: m, Instance: *r}
 		if slices.Contains(nodeSpecificMounts(s), m) {
 			if use.Former = unused(c.holds[s.Name].nodes); len(use.Former) == 0 {
 				use.Choices = unused(c.candidates(s))
 			}
 			if !m.ReadOnly && rights.IsDataPath(m.From) && c.hostPathVolumeOf(m.From) == nil {
-				c.warnOnce("%s stays on %s, because its data is in the host path %s, which is in no snapshot or backup: %s", s.Name, c.in.nodeNames(c.where[s.Name]), m.From,
+				c.warnOnce("%s stays on %s, because its data is in the host path %s, which is in no snapshot, so backups fail: %s", s.Name, c.in.nodeNames(c.where[s.Name]), m.From,
 					c.inLanguage("use a named volume instead", fmt.Sprintf(`add a service with type = "volume" and host_path = %q`, m.From)))
 			} else if !m.ReadOnly {
 				c.note("%s stays on %s, because it writes to host paths there", s.Name, c.in.nodeNames(c.where[s.Name]))

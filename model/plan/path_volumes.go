@@ -31,6 +31,11 @@ func (c *composer) placeHostPaths(volumes []*config.Service) {
 		if len(nodes) == 0 { // its writers are undeployed or wait for a node, and the files can still be saved and restored
 			nodes = slices.DeleteFunc(slices.Clone(former), func(id string) bool { return !c.in.State.IsMember(id) || c.in.State.Nodes.At(id).Draining })
 		}
+		for _, s := range c.services {
+			if len(nodes) == 0 && slices.Contains(s.HostPaths, v.Name) { // a new path that is only read
+				nodes = c.where[s.Name]
+			}
+		}
 		if i := slices.IndexFunc(former, func(id string) bool { return slices.Contains(nodes, id) }); i >= 0 {
 			c.where[v.Name] = []string{former[i]}
 		} else if len(nodes) > 0 {

@@ -20,11 +20,21 @@ var systemTrees = []string{
 // systemParents belong to the operating system, but applications keep data in directories of their own below them, such as /etc/letsencrypt.
 var systemParents = []string{"/", "/etc", "/etc/ssl", "/tmp", "/usr", "/usr/local", "/usr/share", "/var", "/var/cache", "/var/lib", "/var/log", "/var/spool", "/var/tmp"}
 
-// IsDataPath reports whether a host path can hold an application's data, unlike the operating system's files and sockets.
+// dataParents lie in system trees, but have disks and the volumes of other container engines below them.
+var dataParents = []string{"/run/media", "/run/mount", "/var/lib/docker/volumes", "/var/lib/containers/storage/volumes"}
+
+// IsDataPath reports whether a host path is saved without being asked for, unlike the usual places of the operating system's files and sockets.
 func IsDataPath(name string) bool {
 	name = CanonicalPath(name)
 	isSocket := path.Ext(name) == ".sock" || path.Ext(name) == ".socket"
-	return path.IsAbs(name) && !isSocket && !IsWithin(name, systemTrees...) && !slices.Contains(systemParents, name)
+	isSystems := IsWithin(name, systemTrees...) && !IsWithin(path.Dir(name), dataParents...) || slices.Contains(systemParents, name)
+	return path.IsAbs(name) && !isSocket && !isSystems
+}
+
+// CanBeSaved reports whether a host path may have snapshots if a user asks for them.
+func CanBeSaved(name string) bool {
+	name = CanonicalPath(name)
+	return path.IsAbs(name) && name != "/" && name != "/dev" && !IsWithin(name, "/proc", "/sys")
 }
 
 // OutermostPaths returns those of the cleaned paths that lie in none of the others, sorted and each once.

@@ -74,7 +74,7 @@ func AwaitFinalSnapshot(s *state.State, remote string) []string {
 }
 
 // BackupGaps returns the data of which a backup made now would lack more than its schedule allows: its node is down, its snapshot is overdue,
-// it has none yet, or it is a host path on a second node.
+// it has none yet, or it is a host path without snapshots.
 func BackupGaps(s *state.State, remote string, now time.Time) (gaps []BackupGap) {
 	for _, component := range ownedByNodes(s, remote) {
 		node := s.Nodes.At(s.Custody.At(component).Node)

@@ -2,6 +2,7 @@ package snapshots
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -39,11 +40,37 @@ func HowToChoose(name string, isCompose bool) string {
 	return suggest.InLanguage(isCompose, fmt.Sprintf("deploy with x-isonomia: {host_paths: {%s: backup}}, or with skip instead of backup", name), "set offsite in its state block")
 }
 
+// WhyNotSavedByDefault explains why a writable host path that is no rights.IsDataPath has no volume, and how it gets one.
+func WhyNotSavedByDefault(name string, isCompose bool) string {
+	const why = "such a path usually belongs to the operating system"
+	if !rights.CanBeSaved(name) {
+		return why
+	}
+	return why + "; if it has data, " + suggest.InLanguage(isCompose, fmt.Sprintf("deploy with x-isonomia: {host_paths: {%s: backup}}", name),
+		fmt.Sprintf(`add a service with type = "volume" and host_path = %q`, name))
+}
+
 // UnsavedHostPath is a host path to which a service writes on a node, and that is in no snapshot although nobody has excluded it.
 type UnsavedHostPath struct {
 	Service, Node, Path string
 	// SavedOn is the other node whose files at that path are saved. It is empty if the deployed model has no volume for the path.
 	SavedOn string
+}
+
+// IsData reports whether backups fail without the path.
+func (u UnsavedHostPath) IsData() bool { return u.SavedOn != "" || rights.IsDataPath(u.Path) }
+
+// Reason says why the path is in no snapshot, and what to do.
+func (u UnsavedHostPath) Reason(s *state.State, system string) string {
+	isCompose := query.RunsComposeProject(s, system)
+	switch {
+	case u.SavedOn != "":
+		return fmt.Sprintf("it is saved only on %s, not on %s; %s", s.NodeName(u.SavedOn), s.NodeName(u.Node), OneNodeHint)
+	case !u.IsData():
+		return WhyNotSavedByDefault(u.Path, isCompose)
+	}
+	return suggest.InLanguage(isCompose, "an earlier release deployed it; the next isonomia up adds it to backups",
+		fmt.Sprintf(`add a service with type = "volume" and host_path = %q, and with state { managed = false } if the path needs no backup`, u.Path))
 }
 
 // UnsavedHostPaths returns such paths of a system.
@@ -57,7 +84,9 @@ func UnsavedHostPaths(s *state.State, system string) (all []UnsavedHostPath) {
 		}
 	}
 	for _, r := range writers {
-		for _, name := range rights.OutermostPaths(slices.DeleteFunc(r.Spec.Launch.Writes(), func(name string) bool { return !rights.IsDataPath(name) })) {
+		written := slices.DeleteFunc(r.Spec.Launch.Writes(), func(name string) bool { return !path.IsAbs(name) })
+		data := rights.OutermostPaths(slices.DeleteFunc(slices.Clone(written), func(name string) bool { return !rights.IsDataPath(name) }))
+		for _, name := range append(data, slices.DeleteFunc(written, rights.IsDataPath)...) {
 			u, isCovered := UnsavedHostPath{Service: r.Service, Node: r.Node, Path: name}, false
 			for _, v := range volumes {
 				if !v.Managed {
@@ -89,13 +118,12 @@ func ReadOnlyHostPaths(l state.Launch, volumes []state.InstanceSpec) []string {
 	return rights.OutermostPaths(names)
 }
 
-// hostPathGaps returns the host paths of which a backup has only one node's files, although services write to them on several.
+// hostPathGaps returns the host paths with data that services write to, and that no snapshot has.
 func hostPathGaps(s *state.State) (gaps []BackupGap) {
 	for system := range s.Systems.Refs("") {
 		for _, u := range UnsavedHostPaths(s, system) {
-			if u.SavedOn != "" {
-				gaps = append(gaps, BackupGap{state.CustodyKey(system, u.Service, ""),
-					fmt.Sprintf("%s is saved only on %s, not on %s; %s", u.Path, s.NodeName(u.SavedOn), s.NodeName(u.Node), OneNodeHint)})
+			if u.IsData() && !s.Previews.At(system).IsTemporary() {
+				gaps = append(gaps, BackupGap{state.CustodyKey(system, u.Service, ""), u.Path + " is not backed up: " + u.Reason(s, system)})
 			}
 		}
 	}

@@ -34,25 +34,27 @@ func readOnlyHostPaths(s *state.State, system string) (all []api.UnsavedData) {
 	return all
 }
 
-// UnsavedHostPaths lists the host paths to which a system writes, and that are in no snapshot although nobody has excluded them.
+// UnsavedHostPaths lists the host paths to which a system writes, and that are in no snapshot.
 func UnsavedHostPaths(s *state.State, system string) (all []api.UnsavedData) {
-	deployed, _ := query.LastModel(s, system)
-	for _, u := range snapshots.UnsavedHostPaths(s, system) {
-		d := api.UnsavedData{Service: u.Service, Path: u.Path, Node: s.NodeName(u.Node), Reason: "the model has no volume with this host_path"}
-		if u.SavedOn != "" {
-			d.Reason = "a host path is saved on only one node"
-		} else if query.IsComposeProject(deployed.Source) {
-			d.Reason = "the next isonomia up adds host paths to backups"
+	for r := range s.SystemRefs(system) {
+		if !r.Obsolete && !r.Managed && r.Spec.HostPath != "" {
+			all = append(all, api.UnsavedData{Service: r.Service, Path: r.Spec.HostPath, Reason: "skipped on purpose"})
 		}
-		all = append(all, d)
+	}
+	for _, u := range snapshots.UnsavedHostPaths(s, system) {
+		all = append(all, api.UnsavedData{Service: u.Service, Path: u.Path, Node: s.NodeName(u.Node), Reason: u.Reason(s, system)})
 	}
 	return all
 }
 
+// LeftOutOfBackups lists what WithoutBackup would still list after a backup.
+func LeftOutOfBackups(s *state.State, system string) []api.UnsavedData {
+	return slices.DeleteFunc(WithoutBackup(s, system), func(d api.UnsavedData) bool { return d.Reason == notUploadedYet })
+}
+
+const notUploadedYet = "not uploaded yet; isonomia backup run does that now"
+
 func whyNoBackup(s *state.State, r state.InstanceSpec) string {
-	if !r.Managed && r.Spec.HostPath != "" {
-		return "skipped on purpose"
-	}
 	if !r.HasSnapshots() || s.IsUnchangedMount(r.CustodyKey()) {
 		return ""
 	}
@@ -68,5 +70,5 @@ func whyNoBackup(s *state.State, r state.InstanceSpec) string {
 	if _, hasRemote := snapshots.BackedUpSince(s, r.System, r.Service); !hasRemote {
 		return "there is no backup remote; see isonomia backup remote add --help"
 	}
-	return "not uploaded yet; isonomia backup run does that now"
+	return notUploadedYet
 }

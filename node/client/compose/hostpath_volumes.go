@@ -23,7 +23,7 @@ const (
 
 // The values in x-isonomia.host_paths.
 const (
-	backUpHostPath = "backup" // whatever its size
+	backUpHostPath = "backup" // whatever its size and name, and even if it is only read
 	skipHostPath   = "skip"
 )
 
@@ -85,7 +85,7 @@ func (t *translator) writeHostPathVolumes() {
 	writers := map[string][]*element{}
 	for _, service := range t.tree.all("service") {
 		for _, text := range service.child("run").child("mounts").texts() {
-			if m, ok := rights.ParseMount(text); ok && !m.ReadOnly && rights.IsDataPath(m.From) {
+			if m, ok := rights.ParseMount(text); ok && (!m.ReadOnly && rights.IsDataPath(m.From) || t.hostPathChoices[m.From] == backUpHostPath) {
 				writers[m.From] = append(writers[m.From], service)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -90,6 +91,9 @@ func TestHostPathsComeAndGoWithoutARestart(t *testing.T) {
 	if c.Decide(); c.S.Policy("default", dataPath).Managed || len(snapshots.UnsavedHostPaths(c.S, "default")) != 1 {
 		t.Fatalf("the path was adopted without a plan: %s", c.Where())
 	}
+	if gaps := fmt.Sprint(snapshots.BackupGaps(c.S, "far", time.Time{})); !strings.Contains(gaps, "/srv/data is not backed up") {
+		t.Errorf("a backup without the path succeeds: %s", gaps)
+	}
 	const outer = "  all: {image: web, volumes: ['/srv:/srv']}\n"
 	for _, step := range []struct {
 		yaml, volume string
@@ -111,6 +115,31 @@ func TestHostPathsComeAndGoWithoutARestart(t *testing.T) {
 	back, diags := plan.ComposeRollback(c.S, "default", 1, nil)
 	if p := diff.Diff(c.S, "default", back); diags.HasErrors() || len(p.Added) > 0 || len(back.Instances) != 1 || len(back.Instances[0].DependsOn) > 0 {
 		t.Errorf("the rollback to the first deployment is %+v: %v", back.Instances, diags)
+	}
+}
+
+func TestEveryHostPathIsSavedOrNamed(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		mount, choices string
+		isSaved        bool
+	}{
+		{"/run/media/owner/photos:/data", "", true},
+		{"/var/lib/docker/volumes/photos/_data:/data", "", true},
+		{"/run/disk:/data", "", false},
+		{"/srv/data.socket:/data", "", false},
+		{"/run/disk:/data", "/run/disk: backup", true},
+		{"/var/log:/data", "/var/log: backup", true},
+		{"/srv/data:/data:ro", "/srv/data: backup", true},
+	} {
+		c := newSite(t)
+		c.run(web + fmt.Sprintf("    volumes: ['%s']\nx-isonomia: {host_paths: {%s}}", tc.mount, tc.choices))
+		path, _, _ := strings.Cut(tc.mount, ":")
+		isSaved := slices.Contains(snapshots.BackedUp(c.S, "far"), "default/"+hostPathVolumeName(path)+"/volume")
+		isNamed := slices.ContainsFunc(snapshots.UnsavedHostPaths(c.S, "default"), func(u snapshots.UnsavedHostPath) bool { return u.Path == path })
+		if isSaved != tc.isSaved || isNamed == isSaved || isSaved && c.nodeOf(hostPathVolumeName(path)) != c.nodeOf("web") {
+			t.Errorf("%+v: saved %t, named %t: %s", tc, isSaved, isNamed, c.Where())
+		}
 	}
 }
 

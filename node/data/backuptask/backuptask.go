@@ -55,7 +55,7 @@ func (n *Runner) Run(ctx, lasting context.Context, kind state.RemoteTask, req ap
 	out := api.BackupReport{Snapshots: []api.BackupOutcome{}}
 	if task == state.TaskBackup {
 		out.Snapshots = append(n.snapshotAllForBackup(lasting, s, req.System), n.snapshotUndeployedForBackup(lasting, s, req.System, names)...)
-		out.Snapshots = append(out.Snapshots, unsavedHostPaths(s, req.System)...)
+		out.Snapshots = append(out.Snapshots, leftOutOfBackup(s, req.System)...)
 	}
 	for i, o := range out.Snapshots {
 		if label := view.Prepare(s, "", o.Name); label != o.Name {
@@ -127,7 +127,7 @@ func (n *Runner) snapshotAllForBackup(ctx context.Context, s *state.State, syste
 	cut := n.takeSnapshotGroupsForBackup(ctx, states)
 	for i, inst := range states {
 		if taken, ok := cut[inst.CustodyKey()]; ok {
-			out[i] = api.BackupOutcome{Name: inst.System + "/" + inst.Service, Summary: snapshotSummary(taken.Snapshot.Generation, taken.New)}
+			out[i] = api.BackupOutcome{Name: inst.System + "/" + inst.Service, Summary: snapshotSummary(taken.Snapshot.Generation, taken.New, taken.Left...)}
 		} else if !inst.CopiesLive() {
 			out[i] = n.snapshotForBackup(ctx, s, inst)
 		}
@@ -135,13 +135,18 @@ func (n *Runner) snapshotAllForBackup(ctx context.Context, s *state.State, syste
 	return out
 }
 
-// unsavedHostPaths names the host paths that the backup does not have.
-func unsavedHostPaths(s *state.State, only string) (all []api.BackupOutcome) {
+// leftOutOfBackup names the data and the host paths that the backup does not have.
+func leftOutOfBackup(s *state.State, only string) (all []api.BackupOutcome) {
 	for system := range s.Systems.Refs("") {
-		for _, d := range view.UnsavedHostPaths(s, system) {
-			if only == "" || system == only {
-				all = append(all, api.BackupOutcome{Name: system + "/" + d.Service, Summary: fmt.Sprintf("%s on %s is not backed up: %s", d.Path, d.Node, d.Reason)})
+		if only != "" && system != only || s.Previews.At(system).IsTemporary() {
+			continue
+		}
+		for _, d := range view.LeftOutOfBackups(s, system) {
+			what := cmp.Or(d.Path, "its data")
+			if d.Node != "" {
+				what += " on " + d.Node
 			}
+			all = append(all, api.BackupOutcome{Name: system + "/" + d.Service, Summary: what + " is not backed up: " + d.Reason})
 		}
 	}
 	return all
@@ -174,11 +179,15 @@ func (n *Runner) takeSnapshotGroupsForBackup(ctx context.Context, states []state
 	return cut
 }
 
-func snapshotSummary(generation uint64, isNew bool) string {
+func snapshotSummary(generation uint64, isNew bool, leftOut ...string) string {
+	text := fmt.Sprintf("snapshot %d", generation)
 	if !isNew {
-		return fmt.Sprintf("snapshot %d, unchanged", generation)
+		text += ", unchanged"
 	}
-	return fmt.Sprintf("snapshot %d", generation)
+	if len(leftOut) > 0 {
+		text += "; not backed up: " + strings.Join(leftOut, ", ")
+	}
+	return text
 }
 
 func (n *Runner) snapshotForBackup(ctx context.Context, s *state.State, inst state.Instance) api.BackupOutcome {
@@ -212,7 +221,7 @@ func (n *Runner) snapshotForBackup(ctx context.Context, s *state.State, inst sta
 		out.Failure, out.Hint = "no new snapshot: "+cluster.AsError(err).Message, view.Prepare(s, inst.System, cmp.Or(cluster.AsError(err).Hint, "isonomia snapshot "+inst.Service))
 		return out
 	}
-	out.Summary = snapshotSummary(taken.Generation, taken.New)
+	out.Summary = snapshotSummary(taken.Generation, taken.New, taken.LeftOut...)
 	return out
 }
 
