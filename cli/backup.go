@@ -190,7 +190,12 @@ func renderBackupStatus(list []api.BackupStatus, now time.Time, p painter, width
 	}
 	var t table
 	t.head(p, "SYSTEM", "SERVICE", "SNAPSHOT", "VERIFIED", "PROVEN", "RESTORES IN", "AGE OFF-SITE", "SURVIVES ITS NODE")
+	var leftOut strings.Builder
 	for _, s := range list {
+		if d := s.LeftOut; d != nil {
+			fmt.Fprintln(&leftOut, oneLine(fmt.Sprintf("%s: %s is not backed up: %s", s.System, d.Path, d.Reason)))
+			continue
+		}
 		offsite := cell{}
 		var copies []string
 		for _, r := range s.Remotes {
@@ -214,7 +219,7 @@ func renderBackupStatus(list []api.BackupStatus, now time.Time, p painter, width
 		t.row(plain(s.System), plain(cmp.Or(s.Label, s.Service)), timeAgoOrNeverCell(now, s.LastSnapshot, p), verified, proven,
 			plain(span(s.RestoreSeconds, "-")), offsite, survivalCell(s.Survival, now, p))
 	}
-	return t.render(width)
+	return t.render(width) + leftOut.String()
 }
 
 func survivalCell(s *api.Survival, now time.Time, p painter) cell {
@@ -287,6 +292,8 @@ func renderBackups(list []api.Backup, now time.Time, p painter, width int) strin
 		kept := plain(b.Kept)
 		if b.Expired {
 			kept = cell{"expired", p.dim}
+		} else if len(b.Unrecovered) > 0 {
+			kept = cell{b.Kept + ": " + strings.Join(b.Unrecovered, ", "), p.yellow}
 		}
 		t.row(plain(b.Remote), plain(b.ID), plain(b.At.UTC().Format(time.RFC3339)), plain(ago(now, b.At)), plain(strconv.Itoa(len(newest))), plain(byteSize(size)), kept, cell{b.Damage, p.red})
 	}

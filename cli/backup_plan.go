@@ -74,6 +74,7 @@ func renderRemotePlan(p api.RemotePlan, now time.Time) string {
 	section("the last copies of these snapshots are given up, so they can no longer be restored", remoteSnapshotLines(p.Snapshots, now))
 	section("these snapshots of other clusters are given up, although the copies on the remote may be their last copies", remoteSnapshotLines(p.Foreign, now))
 	section("these backups, and older ones, are not deleted, but the cluster can no longer use them", remoteSnapshotLines(p.LeftBehind, now))
+	section("the last backups of these systems, which were not recovered, expire like all others", p.Forgotten)
 	section("pruning drops "+count(len(p.Backups), "backup"), droppedHistoryLines(p.History, now))
 	if p.Unread != "" {
 		section("backups older than --keep will be dropped, but they cannot be listed at the moment", []string{p.Unread})

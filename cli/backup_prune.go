@@ -21,8 +21,8 @@ func newBackupPruneCommand(c *console) *cobra.Command {
 	p := &pruneCommand{c: c}
 	cmd := backupTaskCommand(c, api.BackupPrune, &p.req, &cobra.Command{
 		Short: "Delete the backups that have expired",
-		Long: "Delete the backups that isonomia backup list shows as expired. The cluster also does this every day. In a terminal, the\n" +
-			"command shows what would be deleted and asks for confirmation.\n\n" +
+		Long: "Delete the backups that isonomia backup list shows as expired. The cluster also does this every day. The command shows\n" +
+			"what would be deleted and asks for confirmation. A script needs --yes to delete a backup.\n\n" +
 			"Disk space is freed in two steps. One prune marks the data that no backup needs any more, and a prune at least a day later\n" +
 			"deletes that data.",
 		Example: "  isonomia backup prune\n  isonomia backup prune --damaged --remote nas --dry-run",
@@ -40,7 +40,7 @@ func (p *pruneCommand) run(ctx context.Context, client *api.Client) error {
 	switch {
 	case p.dropSnapshots && !p.req.Damaged:
 		return usagef("Add --damaged.", "--drop-snapshots applies only to damaged or missing snapshots, so it needs --damaged")
-	case !needsPlan && !p.shouldPrompt(p.c):
+	case !needsPlan && p.yes:
 		return runBackupTask(ctx, p.c, client, api.BackupPrune, p.req)
 	}
 	names, err := p.remotesToPrune(ctx, client)
@@ -119,7 +119,7 @@ func (p *pruneCommand) prune(ctx context.Context, client *api.Client, name strin
 	if !p.c.json {
 		fmt.Fprint(p.c.err, renderRemotePlan(planned, p.c.now()))
 	}
-	if p.shouldPrompt(p.c) && !planned.IsHarmless() {
+	if !p.yes && !planned.IsHarmless() {
 		if err := p.c.confirm(ctx, "Drop these backups and snapshots from remote "+oneLine(name)+"?"); err != nil {
 			return api.BackupOutcome{}, err
 		}

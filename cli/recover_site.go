@@ -36,6 +36,8 @@ func newSiteRecovery(c *console) *siteRecovery {
 	r.flags.StringSliceVar(&r.req.Systems, "system", nil, "recover only the systems (deployed projects) with these `NAMES`, in this order")
 	r.flags.StringToStringVar(&r.req.Nodes, "map-node", nil, "`OLD=NEW`: the node NEW takes the place of the lost cluster's node OLD")
 	r.flags.BoolVar(&r.req.AllowEmpty, "allow-empty", false, "start services without data if the backup does not contain their data, instead of leaving them stopped")
+	r.flags.StringArrayVar(&r.req.KeepFiles, "keep-files", nil, "if this host `PATH` already has files, use them instead of the backup's (repeatable)")
+	r.flags.StringArrayVar(&r.req.ReplaceFiles, "replace-files", nil, "if this host `PATH` already has files, replace them with the backup's (repeatable)")
 	r.flags.BoolVar(&r.dryRun, "dry-run", false, "only show the preview")
 	r.flags.DurationVar(&r.timeout, "timeout", 0, "how long to wait for each system's services to start (default: no limit)")
 	return r

@@ -148,7 +148,8 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 		Use:   "set NAME",
 		Short: "Change a remote's credentials or settings, or take it over",
 		Long: "Change the settings of a remote (a backup destination). Only the settings whose flags you give are changed. New credentials\n" +
-			"are tested before they are saved. In a terminal, the command asks for confirmation if snapshots or backups would be lost.\n\n" +
+			"are tested before they are saved. The command asks for confirmation if snapshots or backups would be lost. A script needs\n" +
+			"--yes for a change that makes backups expire.\n\n" +
 			"--writable makes this cluster the only cluster that writes to the remote and deletes its old backups. The cluster that wrote\n" +
 			"to the remote until now can make no more backups there.\n\n" + remotelogin.Help,
 		Example: "  isonomia backup remote set s3 --login\n  isonomia backup remote set nas --keep 90d --limit-rate 2MiB\n  isonomia backup remote set nas --writable",
@@ -160,7 +161,7 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 				return usagef("Use only one of the two flags.", "--writable and --read-only contradict each other")
 			case writable || cmd.Flags().Changed("read-only"):
 				f.req.ReadOnly = &f.readOnly
-			case !login && !slices.ContainsFunc([]string{"url", "keep", "lock", "limit-rate", "recovery-key-file"}, cmd.Flags().Changed):
+			case !login && !slices.ContainsFunc([]string{"url", "keep", "lock", "limit-rate", "recovery-key-file", "forget-system"}, cmd.Flags().Changed):
 				return usagef("To change the credentials, add --login. See isonomia backup remote set --help.", "nothing to change: give a flag for at least one setting of the remote")
 			}
 			if login && url == "" {
@@ -180,6 +181,7 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 	cmd.Flags().BoolVar(&writable, "writable", false, "make this cluster the only cluster that writes to the remote")
 	cmd.Flags().StringVar(&url, "url", "", "the new `URL` to which the backups have moved; also reads the credentials again")
 	cmd.Flags().BoolVar(&f.req.DropSnapshots, "drop-snapshots", false, "forget the snapshots that exist only on this remote, if they are missing at its location")
+	cmd.Flags().StringSliceVar(&f.req.ForgetSystems, "forget-system", nil, "let the backups of the systems with these `NAMES`, which this cluster has not recovered, expire")
 	cmd.Flags().BoolVar(&f.req.DisplaceWriter, "displace-writer", false, "take over the remote even if another cluster has written to it since this cluster was recovered")
 	consent.register(cmd)
 	return cmd
@@ -189,6 +191,11 @@ func updateBackupRemote(ctx context.Context, c *console, client *api.Client, con
 	change := api.RemotePlanRequest{Set: &req}
 	if consent.dryRun {
 		return showRemotePlan(ctx, c, client, change)
+	}
+	if !consent.yes && c.cannotAsk() {
+		if err := refuseExpiringBackups(ctx, c, client, req); err != nil {
+			return err
+		}
 	}
 	if req.Plan, err = consent.confirmPlan(ctx, c, client, change, "Change remote "+req.Name+"?"); err != nil {
 		return err
@@ -201,6 +208,19 @@ func updateBackupRemote(ctx context.Context, c *console, client *api.Client, con
 		return printRemoteChange(c, changed, "is written by this cluster now, and by no other cluster.")
 	}
 	return printRemoteChange(c, changed, "is changed.")
+}
+
+// refuseExpiringBackups stops a script without --yes from making backups expire. The other losses of a change have flags of their own.
+func refuseExpiringBackups(ctx context.Context, c *console, client *api.Client, req api.RemoteRequest) error {
+	if req.Keep == nil && req.ReadOnly == nil && req.ForgetSystems == nil {
+		return nil
+	}
+	p, err := client.PlanRemote(ctx, api.RemotePlanRequest{Set: &req})
+	if err != nil || len(p.Backups)+len(p.Forgotten) == 0 && p.Unread == "" {
+		return err
+	}
+	fmt.Fprint(c.err, renderRemotePlan(p, c.now()))
+	return c.needsYes(false, "a change that makes backups expire")
 }
 
 // remoteURL returns the URL of a backup remote. For an unknown remote it returns "", and leaves the error to the next request.

@@ -44,7 +44,7 @@ func (n *Node) openServer() {
 	n.deployer = &change.Deployer{Cluster: n.cluster, Agent: n.agent, Content: n.content, Vault: n.vault, Network: n.network, Dir: n.cfg.Dir, Emit: n.emit, LookAgain: n.lookAgain}
 	recoverer := recovery.New(recovery.Config{Node: n.id.ID, Scratch: n.dir.join("stage", ".recover"), Replica: n.cluster.Replica, Store: n.store,
 		Vault: n.vault, Parse: parsed.Model, Emit: n.emit, ManagersKeys: n.upkeep.ManagersKeys, FetchSnapshot: n.states.Fetch, Bridge: n.states.Bridge,
-		DescribeHostPath: n.deployer.DescribeRecoveryInto})
+		CheckHostPath: n.deployer.CheckRecoveryInto})
 	collector := &gc.Collector{Cluster: n.cluster, Agent: n.agent, Content: n.content, HoldDeployments: n.deployer.HoldForDeletion}
 	restorer := &change.Restorer{Cluster: n.cluster, Agent: n.agent, States: n.states, Store: n.store, Deployer: n.deployer, Snapshots: snapshots, Collector: collector,
 		Recoverer: recoverer, Emit: n.emit, Log: n.log}

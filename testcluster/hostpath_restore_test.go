@@ -117,7 +117,10 @@ func TestHostPathWithTheIDsOfItsService_Long(t *testing.T) {
 	deployed(t, newComposeProject(t, shop.node, "other").up(composeService("first", "", "")+composeService("second", "", ""))) // they take the user ids of shop
 	shop.node.UnmountDisk()
 	onNode(t, shop.node, "mkdir /srv/disk/shop; echo newer > /srv/disk/shop/only")
-	says(t, cli(t, shop.node, "recover", "--from", siteRemote, "--recovery-key-file", key, "--yes"), 0, "already has files (6 B in 1 file)", "had a disk mounted at /srv/disk")
+	recovery := []string{"recover", "--from", siteRemote, "--recovery-key-file", key, "--yes"}
+	says(t, cli(t, shop.node, recovery...), ExitFailed, "--keep-files /srv/disk/shop", "--replace-files /srv/disk/shop")
+	onNode(t, shop.node, "grep newer /srv/disk/shop/only")
+	says(t, cli(t, shop.node, append(recovery, "--replace-files", "/srv/disk/shop")...), 0, "already has files (6 B in 1 file)", "had a disk mounted at /srv/disk")
 	shop.prints("web", "cat /shop/*; touch /shop/c; stat -c %u:%g /shop/a /shop/b", "a b 0:0 1000:50")
 	says(t, shop.cli("snapshots"), 0, "stray: ")
 }

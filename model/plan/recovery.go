@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -27,6 +28,7 @@ type Recovery struct {
 	Holder     string            // id of the node that fetches the snapshots
 	// AllowEmpty starts services whose data is not in the backup. Otherwise they stay stopped, with their dependents.
 	AllowEmpty bool
+	Files      map[string]state.FilesChoice // the user's choices, by host path
 	Parse      config.Parser
 	At         time.Time
 }
@@ -131,6 +133,9 @@ func (c *recoveryPlanner) chooseSnapshots() (states []state.RecoveredState) {
 	for _, key := range state.SortedKeys(components) {
 		_, name, typ := state.SplitCustodyKey(key)
 		r := state.RecoveredState{Component: key, ServerSQL: types.Of(typ).Migrates && c.Old.KeepsServerSQL(key)}
+		if path := c.Old.PolicyOf(key).HostPath; path != "" {
+			r.Files = cmp.Or(c.Files[path], state.FilesUndecided)
+		}
 		if c.Old.Custody.Has(key) {
 			r.Snapshots = snapshots.UsableSnapshots(c.Snapshots, key)
 			if chosen, ok := inStep[key]; ok {

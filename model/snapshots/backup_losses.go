@@ -55,7 +55,7 @@ func PrunedBackups(all []StoredBackup, kept map[string]KeepReason, damaged bool)
 
 // ExpiringBackups returns the backups that expire only because a remote's settings change.
 func ExpiringBackups(s *state.State, before, after state.Remote, all []StoredBackup) []StoredBackup {
-	if !before.Writable() { // The retention of a read-only remote is unknown, so assume that it keeps everything.
+	if !before.Writable() && before.ReadOnly != state.ReadOnlyRecovered { // the writer's retention is unknown, so assume that it keeps everything
 		before.Keep = math.MaxInt64
 	}
 	keptBefore, keptAfter := RetainBackups(s, before, all), RetainBackups(s, after, all)

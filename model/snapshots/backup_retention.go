@@ -30,6 +30,9 @@ type StoredBackup struct {
 	// Chains has, for each WAL chain in the backup, the time up to which it reaches. Rest is a digest of the backup's other contents.
 	Chains map[string]time.Time
 	Rest   string
+	// Writer is a result of WriterOf, or empty if the backup cannot be read. Systems is needed only for the LastOfFormerWriters.
+	Writer  string
+	Systems []string
 }
 
 // KeepReason says why retention keeps a backup.
@@ -37,21 +40,22 @@ type KeepReason string
 
 // Values of KeepReason.
 const (
-	KeptNewest   KeepReason = "newest"
-	KeptLastCopy KeepReason = "last copy"
-	KeptVerified KeepReason = "last verified"
-	KeptDrilled  KeepReason = "last drilled"
-	KeptChain    KeepReason = "end of a chain"
-	KeptRecent   KeepReason = "recent"
-	KeptHourly   KeepReason = "hourly"
-	KeptDaily    KeepReason = "daily"
-	KeptWeekly   KeepReason = "weekly"
-	KeptMonthly  KeepReason = "monthly"
+	KeptNewest      KeepReason = "newest"
+	KeptLastCopy    KeepReason = "last copy"
+	KeptUnrecovered KeepReason = "not recovered"
+	KeptVerified    KeepReason = "last verified"
+	KeptDrilled     KeepReason = "last drilled"
+	KeptChain       KeepReason = "end of a chain"
+	KeptRecent      KeepReason = "recent"
+	KeptHourly      KeepReason = "hourly"
+	KeptDaily       KeepReason = "daily"
+	KeptWeekly      KeepReason = "weekly"
+	KeptMonthly     KeepReason = "monthly"
 )
 
 // Irreplaceable reports whether a backup that is kept for this reason is worth keeping even if it is broken.
 func (k KeepReason) Irreplaceable() bool {
-	return k == KeptNewest || k == KeptLastCopy || k == KeptVerified
+	return k == KeptNewest || k == KeptLastCopy || k == KeptVerified || k == KeptUnrecovered
 }
 
 // RetainBackups returns the reason to keep each backup, by id. Backups without an entry have expired. backups must be ordered by writing, the last
@@ -62,7 +66,7 @@ func (k KeepReason) Irreplaceable() bool {
 func RetainBackups(s *state.State, r state.Remote, backups []StoredBackup) map[string]KeepReason {
 	kept, periods := map[string]KeepReason{}, map[string]bool{}
 	last := newestBackupCopyFinder{backedUpComponents: BackedUp(s, r.Name), verified: map[string]bool{}}
-	drilled := s.DrilledBackups(r.Name)
+	drilled, unrecovered := s.DrilledBackups(r.Name), Unrecovered(s, r.RemoteConfig, backups)
 	newest := slices.IndexFunc(backups, func(b StoredBackup) bool { return !b.Broken })
 	chains := walChainEndFinder{until: map[string]time.Time{}}
 	var age time.Duration
@@ -75,6 +79,8 @@ func RetainBackups(s *state.State, r state.Remote, backups []StoredBackup) map[s
 		ends, superseded := chains.visitBackup(b)
 		superseded = superseded && thinned == KeptRecent
 		switch needed := last.visitBackup(b, young); {
+		case unrecovered[b.ID] != nil:
+			kept[b.ID] = KeptUnrecovered
 		case i == 0 || i == newest:
 			kept[b.ID] = KeptNewest
 		case needed != "":

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -32,6 +33,8 @@ type Attempt struct {
 	RejectedBy string `cbor:"14,keyasint,omitempty"`
 	// RemoteFailed is set if the latest failure report said that a backup remote could not be read. Since Version 17.
 	RemoteFailed bool `cbor:"15,keyasint,omitempty" json:",omitempty"`
+	// Files is set only for a host path that is recovered from a backup. Since Version 26.
+	Files FilesChoice `cbor:"16,keyasint,omitempty" json:",omitempty"`
 }
 
 // TakingOver reports whether the failover in c.Attempt is in progress. It is false while a deployment has put the data on another timeline.
@@ -53,6 +56,8 @@ type FallBack struct {
 	Final     bool      `cbor:"5,keyasint,omitempty"`
 	Why       string    `cbor:"6,keyasint"`
 	At        time.Time `cbor:"7,keyasint"`
+	// Files replaces Attempt.Files, unless it is empty. Since Version 26.
+	Files FilesChoice `cbor:"8,keyasint,omitempty"`
 }
 
 func (FallBack) command() {}
@@ -96,7 +101,7 @@ func (t *tx) abandonFailoverAttempt(c FallBack) Result {
 		return Result{Value: a.OldTimeline}
 	}
 	a.To, a.Why, a.Final, a.Failed, a.RejectedBy = c.To, cut(c.Why, MaxOutput), c.Final, true, ""
-	a.RemoteFailed = false
+	a.RemoteFailed, a.Files = false, cmp.Or(c.Files, a.Files)
 	snap := t.recordRemoteAsSnapshotHolder(t.s.Snapshots.At(SnapshotKey(system, service, container, c.Snapshot)))
 	t.updateDataLossBaseSnapshot(a, snap)
 	return t.beginTakeOverAttempt(a, snap, c.At)

@@ -48,7 +48,19 @@ type RecoveredState struct {
 	ServerSQL bool       `cbor:"3,keyasint,omitempty"` // the database's SQL scripts keep rights to the whole server: see KeepsServerSQL
 	// Carrier is the key of the server whose snapshot includes this data, if any. Snapshots are then not loaded. Since Version 10.
 	Carrier string `cbor:"4,keyasint,omitempty"`
+	// Files is set for a host path. Since Version 26.
+	Files FilesChoice `cbor:"5,keyasint,omitempty"`
 }
+
+// FilesChoice says what a recovery does if a host path already has files. It fills an empty path in any case.
+type FilesChoice string
+
+// Values of FilesChoice.
+const (
+	FilesUndecided FilesChoice = "undecided" // the recovery stops until a user chooses
+	FilesKeep      FilesChoice = "keep"
+	FilesReplace   FilesChoice = "replace"
+)
 
 // WithRecovered returns a copy of s that includes the recovered data, for planning the generation that restores it.
 func (s *State) WithRecovered(states []RecoveredState, at time.Time) *State {
@@ -77,7 +89,7 @@ func addRecoveredData(s *State, states []RecoveredState, at time.Time) {
 		if r.Carrier != "" {
 			continue
 		}
-		a := Attempt{Timeline: TakenOver(0, last), Snapshot: last.Generation, First: last.Generation, At: at, Manual: true}
+		a := Attempt{Timeline: TakenOver(0, last), Snapshot: last.Generation, First: last.Generation, At: at, Manual: true, Files: r.Files}
 		setCustody(s, r.Component, Custody{Snapshot: last.ID, Timeline: a.Timeline, Attempt: a}, last.At)
 	}
 }

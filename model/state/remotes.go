@@ -63,6 +63,9 @@ type RemoteConfig struct {
 	KeyHolders string `cbor:"10,keyasint,omitempty"`
 	// LoginCA is the fingerprint of the cluster's CA (plan.Managers) when the credentials were set. It is empty if there are no credentials.
 	LoginCA string `cbor:"11,keyasint,omitempty"`
+	// Released has WRITER/SYSTEM for each system whose backups by a former writer may expire, because this cluster has recovered the system, or
+	// a user has given it up. Since Version 26.
+	Released []string `cbor:"12,keyasint,omitempty" json:",omitempty"`
 }
 
 // Writable reports whether this cluster makes backups on the remote.

@@ -10,6 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -27,9 +28,22 @@ func (i *instances) hostPathRights(r state.InstanceSpec, stateDir string) data.H
 	for user := range i.active(i.cfg.Replica.State()) { // a container keeps a withdrawn permission while it runs, and its files must be saved
 		asRoot = asRoot || user.System == r.System && slices.ContainsFunc(rights.NodeOwners(user.Spec.Launch), overlaps)
 	}
-	return data.HostPath{Unprivileged: !asRoot, Users: serviceIDsIn(i.cfg.Replica.State(), r), CreateDir: func(dir string) error {
+	s := i.cfg.Replica.State()
+	return data.HostPath{Unprivileged: !asRoot, Users: serviceIDsIn(s, r), Protected: i.whyNotReplaceFiles(s, r), CreateDir: func(dir string) error {
 		return hostpath.Recreate(dir, hostpath.Identity(stateDir), allowed)
 	}}
+}
+
+// whyNotReplaceFiles returns data.HostPath.Protected.
+func (i *instances) whyNotReplaceFiles(s *state.State, r state.InstanceSpec) error {
+	held, path := s.Custody.At(r.CustodyKey()), r.Spec.HostPath
+	switch choice := snapshots.FilesInHostPath(held); {
+	case choice == state.FilesKeep: // the next attempt keeps them
+		return fmt.Errorf("%s has got files while its snapshot was fetched", path)
+	case held.TakingOver():
+		return snapshots.CheckRecoveryOverFiles(path, i.cfg.Name, choice, s.PolicyOf(r.CustodyKey()).SharedPath || hostpath.IsShared(path))
+	}
+	return nil
 }
 
 // serviceIDsIn returns data.HostPath.Users. Reservations also have the ids of undeployed services that have left files.

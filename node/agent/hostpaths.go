@@ -9,6 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/image/hostpath"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -120,11 +121,9 @@ func (a *Agent) AcceptDisk(r state.InstanceSpec) error {
 	return hostpath.Identity(a.instances.dir.serviceDataDir(r)).Record(r.Spec.HostPath)
 }
 
-// keepsHostPath reports whether a host path keeps its files, although a snapshot is on its way to it. Only a restore that was asked for may replace
-// files there. When the path's former node has left, its snapshot fills only a path that has none.
+// keepsHostPath reports whether a host path keeps its files, although a snapshot is on its way to it.
 func (a *Agent) keepsHostPath(ctx context.Context, c state.Custody, r state.InstanceSpec) bool {
-	isUnasked := c.From != "" || c.TakingOver() && !c.IsRecovered()
-	if r.Spec.HostPath == "" || !isUnasked || a.instances.stage(r).InPlace() || !hostpath.HasFiles(ctx, r.Spec.HostPath) {
+	if r.Spec.HostPath == "" || snapshots.FilesInHostPath(c) != state.FilesKeep || a.instances.stage(r).InPlace() || hostpath.IsEmpty(ctx, r.Spec.HostPath) {
 		return false
 	}
 	a.cfg.emit(api.EventLeftOut, r, "%s already has files on %s, so its snapshot was not restored; to replace them: isonomia restore %s", r.Spec.HostPath, a.cfg.Name, r.Service)

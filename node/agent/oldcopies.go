@@ -85,7 +85,7 @@ func mayHaveUnsavedWrites(s *state.State, t data.Target) bool {
 	isReplica, newest := isReplicaData(s, t)
 	switch {
 	case t.Instance.HostPath != "" && !t.Stage.InPlace(): // any program of the machine may have written there since
-		return true
+		return t.HostPath.Protected == nil
 	case isReplica:
 		return newest && (takingOver || reconcile.RestoresUnsaved(s, t.Spec.CustodyKey()))
 	case t.Spec.Replicates && takingOver: // a promoted server accepts commits before it is reported active

@@ -56,6 +56,8 @@ type RemoteRequest struct {
 	DropSnapshots bool `json:"drop_snapshots,omitempty"`
 	// DisplaceWriter makes this cluster the writer, even if another cluster has written to the remote since this cluster was recovered.
 	DisplaceWriter bool `json:"displace_writer,omitempty"`
+	// ForgetSystems names systems that this cluster has not recovered, and whose last backups may expire from now on.
+	ForgetSystems []string `json:"forget_systems,omitempty"`
 	// Plan confirms the effects that it lists, instead of DropSnapshots and DisplaceWriter. A change that would do more is refused as stale.
 	Plan *RemotePlan `json:"plan,omitempty"`
 }
@@ -119,6 +121,8 @@ type Backup struct {
 	Kept      string           `json:"kept,omitempty"` // why retention keeps the backup
 	Expired   bool             `json:"expired"`        // the next prune deletes the backup
 	Damage    string           `json:"damage,omitempty"`
+	// Unrecovered lists the systems of a former cluster for which the backup is kept, whatever its age.
+	Unrecovered []string `json:"unrecovered,omitempty"`
 }
 
 // BackupSnapshot is a snapshot in a Backup.
@@ -144,6 +148,8 @@ type BackupStatus struct {
 	Remotes        []OffsiteCopy `json:"remotes"` // empty if the model sets offsite = false
 	// Label is the service's display name, as in Instance.
 	Label string `json:"label,omitempty"`
+	// LeftOut is set in the row of a writable host path that gets no snapshots. The row has no times.
+	LeftOut *UnsavedData `json:"left_out,omitempty"`
 	// BadSnapshot is the number of the newest snapshot, if it failed its verification.
 	BadSnapshot uint64 `json:"bad_snapshot,omitempty"`
 	// FailedDrill is the newest restore drill that did not pass, until a later one passes on the same remote.

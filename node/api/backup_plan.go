@@ -29,11 +29,12 @@ type RemotePlan struct {
 	History    []DroppedHistory `json:"history,omitempty"` // the data contained in those backups
 	Unread     string           `json:"unread,omitempty"`  // why the expiring backups could not be determined
 	Writer     *DisplacedWriter `json:"writer,omitempty"`
+	Forgotten  []string         `json:"forgotten,omitempty"` // the unrecovered systems whose last backups would begin to expire
 }
 
 // IsHarmless reports whether the planned command loses no data and displaces no other cluster.
 func (p RemotePlan) IsHarmless() bool {
-	return len(p.Snapshots)+len(p.Foreign)+len(p.LeftBehind)+len(p.Backups) == 0 && p.Unread == "" && p.Writer == nil
+	return len(p.Snapshots)+len(p.Foreign)+len(p.LeftBehind)+len(p.Backups)+len(p.Forgotten) == 0 && p.Unread == "" && p.Writer == nil
 }
 
 // RemoteSnapshot is a snapshot in a RemotePlan.

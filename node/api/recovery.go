@@ -58,6 +58,9 @@ type SiteRecoveryRequest struct {
 	// AllowEmpty starts services with no data if their data is missing from the backup, or is damaged.
 	AllowEmpty bool `json:"allow_empty,omitempty"`
 	DryRun     bool `json:"dry_run,omitempty"`
+	// A host path that already has files stops its system's recovery, unless one of these lists has the path.
+	KeepFiles    []string `json:"keep_files,omitempty"`
+	ReplaceFiles []string `json:"replace_files,omitempty"`
 }
 
 // SiteRecovery is the plan or the result of recovering a cluster's systems from a backup remote.

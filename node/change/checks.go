@@ -43,6 +43,9 @@ func (n *Deployer) checkPlan(ctx context.Context, s *state.State, req api.PlanRe
 	if err := n.checkHostPaths(ctx, s, req, p); err != nil {
 		return err
 	}
+	if err := n.checkRecoveredHostPaths(ctx, s, p); err != nil {
+		return err
+	}
 	if err := n.checkHostPathMoves(ctx, s, req, p); err != nil {
 		return err
 	}

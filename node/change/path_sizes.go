@@ -12,9 +12,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
 )
 
@@ -79,21 +81,48 @@ func (n *Deployer) measureOnNodes(ctx context.Context, s *state.State, places []
 	return sizes
 }
 
-// DescribeRecoveryInto warns of what a recovery would replace in a host path of a node, and of disks that the path had and lacks there.
-func (n *Deployer) DescribeRecoveryInto(ctx context.Context, s *state.State, r state.InstanceSpec, snap state.Snapshot) (warnings []string) {
+// CheckRecoveryInto returns why a recovery may not go on with a host path of a node, and warns of what it would do there. The node checks again when
+// it fills the path.
+func (n *Deployer) CheckRecoveryInto(ctx context.Context, s *state.State, r state.InstanceSpec, snap state.Snapshot, choice state.FilesChoice) (warnings []string, _ error) {
 	path, node := r.Spec.HostPath, s.NodeName(r.Node)
 	at := pathOnNode{path, r.Node}
 	size, isKnown := n.measureOnNodes(ctx, s, []pathOnNode{at})[at]
-	if !isKnown || size.Files > 0 || size.Partial {
-		warnings = append(warnings, fmt.Sprintf("%s on %s already has files (%s): the recovery replaces its files with those of the backup, and deletes the others. "+
-			"They are first saved as a stray snapshot, which isonomia snapshots lists. To keep them as they are, move them away first and back afterwards", path, node, describeSize(size, isKnown)))
+	if size.HasContent || size.Partial {
+		if err := snapshots.CheckRecoveryOverFiles(path, node, choice, size.IsShared || s.PolicyOf(r.CustodyKey()).SharedPath); err != nil {
+			return nil, err
+		}
+		what := fmt.Sprintf("%s on %s already has files (%s)", path, node, describeSize(size, isKnown))
+		if choice == state.FilesKeep {
+			return []string{what + ": they stay, and its snapshot is not restored"}, nil
+		}
+		if err := reconcile.CheckHostPathRestore(s, r); err != nil {
+			return nil, err
+		}
+		warnings = append(warnings, what+": they are saved as a stray snapshot, and replaced with those of the backup")
 	}
 	for point := range strings.SplitSeq(snap.MountPoints, "\n") {
 		if isKnown && point != "" && !slices.Contains(size.MountPoints, point) {
 			warnings = append(warnings, fmt.Sprintf("%s had a disk mounted at %s, and %s has none there: mount one first, or the files go to the disk below", path, point, node))
 		}
 	}
-	return warnings
+	return warnings, nil
+}
+
+// checkRecoveredHostPaths applies CheckRecoveryInto to the host paths that were not deployed at their recovery, and that a plan fills now.
+func (n *Deployer) checkRecoveredHostPaths(ctx context.Context, s *state.State, p *diff.Plan) error {
+	for _, r := range p.Added {
+		held := s.Custody.At(r.CustodyKey())
+		if !held.TakingOver() || held.Attempt.Files == "" || r.Spec.Timeline != held.Timeline {
+			continue
+		}
+		snap, _ := s.SnapshotByID(r.CustodyKey(), held.Snapshot)
+		warnings, err := n.CheckRecoveryInto(ctx, s, r, snap, held.Attempt.Files)
+		if err != nil {
+			return &api.Error{Code: api.CodeConflict, Message: err.Error(), Hint: "The path's data comes from a backup, and has not been restored yet. Choose, and then deploy again."}
+		}
+		p.Warnings = append(p.Warnings, warnings...)
+	}
+	return nil
 }
 
 func describeSize(size hostpath.Size, isKnown bool) string {
@@ -119,7 +148,7 @@ func measureHostPaths(ctx context.Context, paths []string) (map[string]hostpath.
 	for _, path := range paths {
 		go func() {
 			size, _ := hostpath.Measure(counting, path, math.MaxInt64)
-			size.MountPoints = hostpath.MountPoints(path)
+			size.MountPoints, size.IsShared = hostpath.MountPoints(path), hostpath.IsShared(path)
 			answers <- answer{path, size}
 		}()
 	}

@@ -78,6 +78,7 @@ func (n *Server) getBackups(r *http.Request) (any, error) {
 	s := n.cluster.Raft.State()
 	for i, b := range all {
 		all[i].Snapshots = slices.DeleteFunc(b.Snapshots, func(snap api.BackupSnapshot) bool { return !access.MaySee(r.Context(), s, snap.System) })
+		all[i].Unrecovered = slices.DeleteFunc(b.Unrecovered, func(system string) bool { return !access.MaySee(r.Context(), s, system) })
 	}
 	return all, err
 }
@@ -94,6 +95,13 @@ func (n *Server) getBackupStatus(r *http.Request) (any, error) {
 			status := backup.Status(s, inst, time.Now())
 			status.Label = view.Labels(s, inst.System).Services[inst.Service]
 			out = append(out, status)
+		}
+	}
+	for name := range s.Systems.Refs("") {
+		if (system == "" || name == system) && access.MaySee(r.Context(), s, name) {
+			for _, d := range view.UnsavedHostPaths(s, name) {
+				out = append(out, api.BackupStatus{System: name, Service: d.Service, Label: d.Path, LeftOut: &d, Remotes: []api.OffsiteCopy{}, Survival: &api.Survival{}})
+			}
 		}
 	}
 	return out, nil

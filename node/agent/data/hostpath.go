@@ -34,6 +34,8 @@ type HostPath struct {
 	Unprivileged bool
 	// Users has the user id of each service of the system, by name. It is nil if containers use the node's own ids in the path.
 	Users map[string]uint32
+	// Protected says why Load may only fill the path while it is empty. It is nil if Load may replace files.
+	Protected error
 	// CreateDir creates a missing directory.
 	CreateDir func(path string) error
 }
@@ -182,7 +184,10 @@ func (d *Store) loadHostPath(ctx context.Context, t Target, snap state.Snapshot)
 		return Loaded{Replaced: t.Stage.InPlace()}, err
 	}
 	info, err := d.write(ctx, snap, r.path, snapshotstore.RestoreOptions{InPlace: &r.how})
-	if err == nil && !r.how.Unprivileged && !r.how.File {
+	if r.how.Unprivileged { // capabilities would give the containers more power than they have
+		maps.DeleteFunc(r.facts, func(name, _ string) bool { return strings.HasPrefix(name, statedir.MarkPrefix) })
+	}
+	if err == nil {
 		err = setMarks(r.path, r.facts)
 	}
 	if err == nil {
@@ -201,10 +206,17 @@ func (d *Store) beginHostPathRestore(ctx context.Context, t Target, snap state.S
 	if r, err = d.checkHostPathRestore(ctx, t, snap); err != nil || r.facts[hostpath.FactSpecialFile] != "" {
 		return r, err
 	}
-	if whole, _ := d.readThrough.LoadAndDelete(t.Stage); whole != snap.ID {
+	isEqual := r.changes.Deleted+r.changes.Replaced+r.changes.Added == 0 && !hostpath.IsEmpty(ctx, r.path) // an earlier attempt has filled the path
+	isInTheWay := func() bool {
+		return t.HostPath.Protected != nil && !isEqual && !t.Stage.InPlace() && !hostpath.IsEmpty(ctx, r.path)
+	}
+	if whole, _ := d.readThrough.LoadAndDelete(t.Stage); whole != snap.ID && !isInTheWay() {
 		if err := d.checkWholeOrFetch(ctx, snap); err != nil {
 			return r, err
 		}
+	}
+	if isInTheWay() { // ask again, because reading the snapshot may have taken hours
+		return r, PlaceError{t.HostPath.Protected}
 	}
 	dir := r.path
 	if r.how.File {
@@ -226,11 +238,14 @@ func (d *Store) beginHostPathRestore(ctx context.Context, t Target, snap state.S
 }
 
 func setMarks(path string, facts map[string]string) error {
-	dir, _, err := directory.OpenHostPath(path)
+	dir, file, err := directory.OpenHostPath(path)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
+	if file != "" {
+		return statedir.SetMarksOfFile(dir, file, facts[factFile], facts)
+	}
 	return statedir.SetMarks(fmt.Sprintf("/proc/self/fd/%d/.", dir.Fd()), facts) // a symlink may have appeared in the path
 }
 

@@ -119,9 +119,12 @@ func (m *Manager) listBackups(ctx context.Context, s *state.State, remote state.
 	if err != nil || !remote.Writable() {
 		return out, err
 	}
-	kept := snapshots.RetainBackups(s, remote, all)
+	if err := r.readFormerSystems(ctx, s, refs, all); err != nil {
+		return nil, err
+	}
+	kept, unrecovered := snapshots.RetainBackups(s, remote, all), snapshots.Unrecovered(s, remote.RemoteConfig, all)
 	for i, b := range out {
-		out[i].Kept, out[i].Expired = string(kept[b.ID]), kept[b.ID] == ""
+		out[i].Kept, out[i].Expired, out[i].Unrecovered = string(kept[b.ID]), kept[b.ID] == "", unrecovered[b.ID]
 	}
 	return out, nil
 }

@@ -4,10 +4,12 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/drills"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -210,6 +212,79 @@ func TestNextWriterSparesEvictedSnapshots(t *testing.T) {
 			t.Error("its space is never freed")
 		}
 	})
+}
+
+func TestBackupOfAnUnrecoveredSystemStays(t *testing.T) {
+	onSite(t, func(t *testing.T, first *site) {
+		last, keep := first.far().Last.ID, time.Second
+		saved := first.State().ServiceSnapshots("default", "a")[0]
+		keepsLast := func(s *site) bool {
+			t.Helper()
+			for range 3 {
+				pass(25 * time.Hour)
+				s.snapshot("a")
+				s.snapshot("b")
+				s.do(state.TaskBackup, "")
+				s.do(state.TaskPrune, "")
+			}
+			all, err := s.List(t.Context(), "far")
+			must(t, err)
+			return slices.ContainsFunc(all, func(b api.Backup) bool { return b.ID == last })
+		}
+		second := first.recovered() // it has a system of the same name, with other data
+		second.set(api.RemoteRequest{ReadOnly: new(bool), Keep: &keep}, "")
+		if !keepsLast(second) {
+			t.Fatal("the only backup of the system has expired")
+		}
+		must(t, second.readFromRemote(saved))
+
+		third := second.recovered()
+		_, err := third.propose(t.Context(), snapshots.AfterRecovery(third.State(), second.State(), "default")...)
+		must(t, err)
+		third.set(api.RemoteRequest{ReadOnly: new(bool)}, "")
+		if !keepsLast(third) {
+			t.Fatal("the backup has expired after a second recovery")
+		}
+		must(t, third.readFromRemote(saved))
+		third.set(api.RemoteRequest{ForgetSystems: []string{"typo"}}, "keeps no backup")
+		pass(time.Minute)
+		third.do(state.TaskBackup, "") // a long gap after the newest backup would not count as age
+		forget := api.RemoteRequest{Name: "far", ForgetSystems: []string{"default"}}
+		if forget.Plan = third.planned(api.RemotePlanRequest{Set: &forget}); !slices.Equal(forget.Plan.Backups, []string{last}) {
+			t.Errorf("the plan drops %v, want %s", forget.Plan.Backups, last)
+		}
+		if third.set(forget, ""); keepsLast(third) || third.readFromRemote(saved) == nil {
+			t.Error("the backup stays, although its system was given up")
+		}
+	})
+}
+
+func TestDrillProvesOnlyItsOwnBackup(t *testing.T) {
+	for name, lose := range map[string]func(*site){
+		"an emptied remote": func(s *site) {
+			must(s.t, os.RemoveAll(s.dir))
+			s.set(api.RemoteRequest{ReadOnly: new(bool)}, "")
+		},
+		"deleted records": func(s *site) { must(s.t, os.RemoveAll(filepath.Join(s.dir, "backups"))) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, func(t *testing.T, s *site) {
+				component := s.State().ServiceSnapshots("default", "a")[0].CustodyKey()
+				record, _ := drills.AfterDrill(state.Drills{Begun: state.BegunDrill{Remote: "far"}}, state.Drill{Verdict: state.DrillPassed, At: time.Now(), Backup: s.far().Last.ID}, nil)
+				_, err := s.propose(t.Context(), state.RecordDrills{Component: component, Drills: record})
+				must(t, err)
+				if s.do(state.TaskBackup, ""); drills.Proof(s.State(), component).Verdict == "" {
+					t.Fatal("a later backup has ended the proof")
+				}
+				lose(s)
+				s.do(state.TaskBackup, "")
+				s.wantSnapshots("a1 b1")
+				if proof := drills.Proof(s.State(), component); proof.Verdict != "" {
+					t.Errorf("the new backup counts as proven by %+v", proof)
+				}
+			})
+		})
+	}
 }
 
 func TestBackupsOutliveTheirNode(t *testing.T) {

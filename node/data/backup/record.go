@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/repository"
@@ -30,6 +31,7 @@ type Backup struct {
 	Snapshots []state.Snapshot // grouped by service, newest first
 	Packages  []string
 
+	writer     string // result of snapshots.WriterOf
 	checkpoint snapshotstore.ID
 	setup      string // result of plan.SetupDigest; empty in backups of earlier releases
 }
@@ -73,7 +75,7 @@ func (b Backup) repositoryItems() ([]repository.Item, error) {
 }
 
 func parseBackup(record repository.Backup) (Backup, error) {
-	b := Backup{BackupRef: record.BackupRef, Cluster: record.Writer}
+	b := Backup{BackupRef: record.BackupRef, Cluster: snapshots.ClusterOf(record.Writer), writer: record.Writer}
 	for _, item := range record.Items {
 		switch {
 		case item.Scope == StateScope && len(item.Roots) == 1:

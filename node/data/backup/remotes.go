@@ -128,7 +128,7 @@ func (m *Manager) applyRemoteChange(ctx context.Context, c *remoteChange) (out a
 		c.warnings = append(c.warnings, fmt.Sprintf("%s does not contain the backups of %s", c.URL, formatSnapshotsWithAge(found.LeftBehind)))
 	}
 	if c.requestsWriteAccess() {
-		c.warnings = append(c.warnings, backupCoverageWarnings(c.s)...)
+		c.warnings = slices.Concat(c.warnings, backupCoverageWarnings(c.s), c.unrecoveredWarnings(ctx))
 	}
 	out.Remote, out.Warnings = Describe(c.s, c.Remote), append([]string{}, c.warnings...)
 	return out, nil
@@ -216,6 +216,9 @@ func (c *remoteChange) parseSettings() error {
 func (m *Manager) tryNewSettings(ctx context.Context, c *remoteChange) (found remoteChangeImpact, err error) {
 	if err := c.unlockWithRecoveryKey(ctx); err != nil {
 		return found, c.toAPIError(err)
+	}
+	if err := c.forgetSystems(ctx); err != nil {
+		return found, err
 	}
 	if err := c.probeRemote(ctx); err != nil {
 		return found, c.toAPIError(err)

@@ -31,11 +31,15 @@ func (m *Manager) planRemoteChange(ctx context.Context, req api.RemoteRequest) (
 	if err := c.unlockWithRecoveryKey(ctx); err != nil {
 		return api.RemotePlan{}, c.toAPIError(err)
 	}
+	if err := c.forgetSystems(ctx); err != nil {
+		return api.RemotePlan{}, err
+	}
 	found, err := c.assessImpact(ctx, c.s)
 	if err != nil {
 		return api.RemotePlan{}, c.toAPIError(err)
 	}
 	c.addExpiringBackupsToPlan(ctx, &found.RemotePlan)
+	found.Forgotten = req.ForgetSystems
 	return found.RemotePlan, nil
 }
 
@@ -121,7 +125,9 @@ func (c *remoteChange) displacedWriter(last string, refs []repository.BackupRef)
 // addExpiringBackupsToPlan adds to the plan the backups that the new settings would expire. It never fails, so --keep can be set while a remote is unreachable.
 func (c *remoteChange) addExpiringBackupsToPlan(ctx context.Context, p *api.RemotePlan) {
 	before := c.currentRemote()
-	if prunesMore := c.Writable() && (c.Keep < before.Keep || !before.Writable()); !prunesMore {
+	willPrune := c.Writable() || c.ReadOnly == state.ReadOnlyRecovered
+	keepsLess := c.Keep < before.Keep || len(c.req.ForgetSystems) > 0 || c.Writable() && !before.Writable()
+	if !willPrune || !keepsLess {
 		return
 	}
 	all, err := c.storedBackups(ctx)
@@ -143,7 +149,42 @@ func (c *remoteChange) storedBackups(ctx context.Context) ([]snapshots.StoredBac
 		return nil, err
 	}
 	all := make([]snapshots.StoredBackup, len(refs))
-	return all, r.forEachBackup(ctx, refs, func(i int, b Backup, damage error) { all[i] = summarizeForRetention(b, damage) })
+	if err := r.forEachBackup(ctx, refs, func(i int, b Backup, damage error) { all[i] = summarizeForRetention(b, damage) }); err != nil {
+		return nil, err
+	}
+	return all, r.readFormerSystems(ctx, c.s, refs, all)
+}
+
+// forgetSystems lets the backups of the unrecovered systems that the request names expire.
+func (c *remoteChange) forgetSystems(ctx context.Context) error {
+	if len(c.req.ForgetSystems) == 0 {
+		return nil
+	}
+	if !c.s.IsUpgraded() {
+		return &api.Error{Code: api.CodeConflict, Message: "--forget-system works only after all nodes are upgraded", Hint: "See isonomia members."}
+	}
+	all, err := c.storedBackups(ctx)
+	if err != nil {
+		return c.toAPIError(err)
+	}
+	for _, system := range slices.Compact(slices.Sorted(slices.Values(c.req.ForgetSystems))) {
+		var wasKept bool
+		if c.RemoteConfig, wasKept = snapshots.ForgetSystem(c.s, c.RemoteConfig, all, system); !wasKept {
+			return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("remote %s keeps no backup for an unrecovered system %.80q", c.Name, system), Hint: "See isonomia backup list."}
+		}
+	}
+	return nil
+}
+
+// unrecoveredWarnings names the systems that only a former writer's backups have.
+func (c *remoteChange) unrecoveredWarnings(ctx context.Context) (warnings []string) {
+	all, _ := c.storedBackups(ctx) // the backups are kept with or without a warning
+	kept := snapshots.Unrecovered(c.s, c.RemoteConfig, all)
+	for _, id := range state.SortedKeys(kept) {
+		warnings = append(warnings, fmt.Sprintf("not recovered: %s. Backup %s is kept until you run isonomia recover --from URL --backup %[2]s --system NAME, "+
+			"or isonomia backup remote set %s --forget-system NAME", joinTruncated(kept[id], maxNamesShown, ", "), id, c.Name))
+	}
+	return warnings
 }
 
 // checkLossesAccepted returns an error unless the request has accepted everything that the change would discard.

@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/units"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/snapshotstore"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/remote"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/backup/repository"
 )
@@ -47,7 +48,7 @@ func (r *Reader) forEachBackup(ctx context.Context, refs []repository.BackupRef,
 }
 
 func summarizeForRetention(b Backup, damage error) snapshots.StoredBackup {
-	out := snapshots.StoredBackup{ID: b.ID, At: b.Time, Broken: damage != nil, States: map[string]bool{}, Chains: map[string]time.Time{}}
+	out := snapshots.StoredBackup{ID: b.ID, At: b.Time, Writer: b.writer, Broken: damage != nil, States: map[string]bool{}, Chains: map[string]time.Time{}}
 	rest := []byte(b.setup)
 	for _, snap := range b.Snapshots {
 		out.States[snap.CustodyKey()] = out.States[snap.CustodyKey()] || !snap.Proven.IsZero()
@@ -59,6 +60,30 @@ func summarizeForRetention(b Backup, damage error) snapshots.StoredBackup {
 	}
 	out.Rest = fmt.Sprintf("%.16x", sha256.Sum256(rest))
 	return out
+}
+
+// readFormerSystems fills in the systems of the backups for which retention needs them.
+func (r *Reader) readFormerSystems(ctx context.Context, s *state.State, refs []repository.BackupRef, all []snapshots.StoredBackup) error {
+	for _, i := range snapshots.LastOfFormerWriters(s, all) {
+		if all[i].Systems != nil {
+			continue
+		}
+		var old *state.State
+		b, err := r.Backup(ctx, refs[i])
+		if err == nil {
+			old, err = r.State(ctx, b)
+		}
+		switch {
+		case err == nil:
+			all[i].Systems = append([]string{}, snapshots.SystemsInBackup(old)...)
+		case isPermanentReadError(err) || errors.Is(err, snapshotstore.ErrMissing) && !errors.As(err, new(*snapshotstore.SourceError)):
+			all[i].Systems, all[i].Broken = []string{}, true // nothing can be recovered from it, so the backup before it counts
+			return r.readFormerSystems(ctx, s, refs, all)
+		default:
+			return err
+		}
+	}
+	return nil
 }
 
 // ReadAll returns the table of contents of each backup. A damaged backup gets an empty one.
@@ -96,8 +121,17 @@ func (w *remoteWorker) applyRetentionPolicy(ctx context.Context, r *Reader, brok
 			all[i].Broken = containsBackup(broken, ref)
 		}
 	}
+	s := w.cfg.Replica.State()
+	if err := r.readFormerSystems(ctx, s, refs, all); err != nil {
+		return retentionResult{}, err
+	}
+	for _, b := range all {
+		if !b.Broken {
+			contents[b.ID] = b
+		}
+	}
 	w.contents = contents
-	return retentionResult{refs, all, snapshots.RetainBackups(w.cfg.Replica.State(), w.remote, all)}, nil
+	return retentionResult{refs, all, snapshots.RetainBackups(s, w.remote, all)}, nil
 }
 
 func containsBackup(refs []repository.BackupRef, ref repository.BackupRef) bool {

@@ -93,7 +93,7 @@ func (w *remoteWorker) beginBackup(ctx context.Context, r *Reader, s *state.Stat
 			total += snap.Size
 		}
 	}
-	u.to, err = r.repo.Begin(ctx, repository.UploadOptions{Store: w.cfg.Store, Writer: s.Cluster.ID, Progress: func(p repository.Progress) {
+	u.to, err = r.repo.Begin(ctx, repository.UploadOptions{Store: w.cfg.Store, Writer: snapshots.WriterOf(s.Cluster), Progress: func(p repository.Progress) {
 		w.uploads.Store(w.remote.Name, api.BackupProgress{Remote: w.remote.Name, Done: p.Done, Total: max(p.Total, total), Uploaded: p.Uploaded})
 	}})
 	return u, err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan/transplant"
+	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/security/keyring"
@@ -40,8 +40,8 @@ type Config struct {
 
 	ManagersKeys  func(state.Cluster) ([][]byte, error)
 	FetchSnapshot func(context.Context, *state.State, state.Snapshot) error // fetches a snapshot from other nodes
-	// DescribeHostPath returns warnings about restoring a snapshot into the host path of an instance.
-	DescribeHostPath func(context.Context, *state.State, state.InstanceSpec, state.Snapshot) []string
+	// CheckHostPath returns warnings about restoring a snapshot into the host path of an instance, or why that is refused.
+	CheckHostPath func(context.Context, *state.State, state.InstanceSpec, state.Snapshot, state.FilesChoice) ([]string, error)
 	// Bridge continues an earlier WAL chain with the WAL of a later one; see data.Store.Bridge.
 	Bridge func(ctx context.Context, s *state.State, earlier, later state.Snapshot) (state.Snapshot, error)
 }
@@ -61,6 +61,7 @@ type clusterRecovery struct {
 	req      api.SiteRecoveryRequest
 	by       string
 	src      *openedBackup
+	files    map[string]state.FilesChoice // the user's choices, by host path
 	progress func(api.RecoveryEvent)
 	out      api.SiteRecovery
 }
@@ -152,20 +153,23 @@ func sourceBackupIDs(s *state.State) (ids []string) {
 // planAllSystems plans the recovery of each system, against the State that recovering the earlier systems would produce.
 func (t *clusterRecovery) planAllSystems(ctx context.Context, s *state.State) (err error) {
 	old := t.src.state
-	if old.Cluster.ID == s.Cluster.ID {
+	if snapshots.WriterOf(old.Cluster) == snapshots.WriterOf(s.Cluster) {
 		return &api.Error{Code: api.CodeConflict, Message: "that is a backup of this cluster, and recover --from is for a new cluster",
-			Hint: "To restore a service's data: isonomia restore SERVICE --from-backup " + t.src.backup.ID}
+			Hint: "To restore a service's data: isonomia restore SERVICE --from-backup " + t.src.backup.ID + ". " + earlierBackupHint}
 	}
 	t.out = api.SiteRecovery{Backup: backupNameOf(t.src.backup.BackupRef), Cluster: old.Cluster.ID, Warnings: t.src.warnings,
 		Systems: []api.RecoveredSystem{}, Remotes: []string{}, Receivers: []string{}}
 	if t.out.Nodes, err = transplant.MapNodes(old, s, t.req.Nodes); err != nil {
 		return usageError(err)
 	}
+	if t.files, err = filesChoices(old, t.req); err != nil {
+		return err
+	}
 	names, err := chosenSystems(old, t.req.Systems)
 	for _, name := range names {
 		sys := api.RecoveredSystem{Name: name, Action: api.RecoveryCreate, Services: []api.RecoveredService{}}
 		switch {
-		case sourceBackupID(s, name) == t.src.backup.ID:
+		case sourceBackupID(s, name) == t.src.backup.ID || len(t.lateChoices(s, name)) > 0:
 			sys.Action, sys.Services = api.RecoveryResume, incompleteServices(s, old, name)
 			t.recordPlacementObstacles(s, &sys)
 		case s.Systems.Has(name):
@@ -183,28 +187,23 @@ func (t *clusterRecovery) planAllSystems(ctx context.Context, s *state.State) (e
 	return err
 }
 
-// chosenSystems returns the named systems of a backup, or all if none are named. A system that has only secrets counts too.
+const earlierBackupHint = "To recover a system that an earlier recovery left out, pass --backup with the id that isonomia backup list shows for it."
+
+// chosenSystems returns the named systems of a backup, or all if none are named.
 func chosenSystems(old *state.State, named []string) ([]string, error) {
-	all := map[string]bool{}
-	for name := range old.Systems.All() {
-		all[name] = true
-	}
-	for _, secret := range old.Secrets.All() {
-		all[secret.System] = true
-	}
-	maps.DeleteFunc(all, func(name string, _ bool) bool { return old.Previews.At(name).IsTemporary() }) // the backup has none of its data
+	all := snapshots.SystemsInBackup(old)
 	var chosen []string
 	for _, name := range named {
-		if !all[name] {
+		if !slices.Contains(all, name) {
 			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("the backup has no system %.80q", name),
-				Hint: "It has " + cmp.Or(strings.Join(state.SortedKeys(all), ", "), "none") + "."}
+				Hint: "It has " + cmp.Or(strings.Join(all, ", "), "none") + ". " + earlierBackupHint}
 		}
 		if !slices.Contains(chosen, name) {
 			chosen = append(chosen, name)
 		}
 	}
 	if len(named) == 0 {
-		return state.SortedKeys(all), nil
+		return all, nil
 	}
 	return chosen, nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -23,7 +24,7 @@ import (
 // planSystem describes a system's recovery in sys, and returns the commands that perform it, or none if the recovery is refused.
 func (t *clusterRecovery) planSystem(ctx context.Context, s *state.State, sys *api.RecoveredSystem, snaps []state.Snapshot) []state.Command {
 	p, diags := plan.Recovery{State: s, Old: t.src.state, System: sys.Name, Backup: t.src.backup.ID, Snapshots: snaps, Nodes: t.out.Nodes,
-		Holder: t.cfg.Node, AllowEmpty: t.req.AllowEmpty, Parse: t.cfg.Parse, At: time.Now().UTC()}.Run()
+		Holder: t.cfg.Node, AllowEmpty: t.req.AllowEmpty, Files: t.files, Parse: t.cfg.Parse, At: time.Now().UTC()}.Run()
 	if diags.HasErrors() {
 		sys.Action, sys.Reason = api.RecoveryRefuse, "the system's model cannot be deployed on these nodes, which may need the old nodes' names or attributes: "+diags.Error()
 		return nil
@@ -33,11 +34,6 @@ func (t *clusterRecovery) planSystem(ctx context.Context, s *state.State, sys *a
 	for _, service := range p.Services {
 		service.Notes = append(service.Notes, failedDrillNotes(t.src.state.Drills.At(state.CustodyKey(sys.Name, service.Name, service.Type)))...)
 		sys.Services = append(sys.Services, describeService(s, service))
-		i := slices.IndexFunc(p.Plan.Added, func(r state.InstanceSpec) bool { return r.Service == service.Name && r.Spec.HostPath != "" })
-		if i >= 0 && service.Snapshot != nil {
-			warnings := t.cfg.DescribeHostPath(ctx, s, p.Plan.Added[i], *service.Snapshot)
-			sys.Warnings = append(sys.Warnings, slices.DeleteFunc(warnings, func(w string) bool { return slices.Contains(sys.Warnings, w) })...)
-		}
 	}
 	for _, name := range state.SortedKeys(p.Draft.Packages) {
 		if !slices.Contains(t.src.backup.Packages, p.Draft.Packages[name]) {
@@ -55,6 +51,21 @@ func (t *clusterRecovery) planSystem(ctx context.Context, s *state.State, sys *a
 		cmds = slices.Insert(cmds, 0, state.Command(state.SetPreview{System: sys.Name, Preview: state.Preview{CopyOf: source}}))
 	}
 	then, _ := state.Apply(s, s.Index+1, cmds)
+	var refusals []string
+	for _, service := range p.Services {
+		i := slices.IndexFunc(p.Plan.Added, func(r state.InstanceSpec) bool { return r.Service == service.Name && r.Spec.HostPath != "" })
+		if i < 0 || service.Snapshot == nil {
+			continue
+		}
+		warnings, err := t.cfg.CheckHostPath(ctx, then, p.Plan.Added[i], *service.Snapshot, t.files[p.Plan.Added[i].Spec.HostPath])
+		if sys.Warnings = append(sys.Warnings, warnings...); err != nil {
+			refusals = append(refusals, err.Error())
+		}
+	}
+	if len(refusals) > 0 {
+		sys.Action, sys.Reason = api.RecoveryRefuse, strings.Join(refusals, "; ")
+		return nil
+	}
 	t.recordPlacementObstacles(then, sys)
 	return cmds
 }
@@ -171,10 +182,12 @@ func (t *clusterRecovery) recoverSystem(ctx context.Context, sys *api.RecoveredS
 		err = t.resumeSystem(ctx, sys)
 	case api.RecoveryRefuse:
 	}
-	if sys.Action != api.RecoveryRefuse {
-		sys.Intent = t.cfg.Replica.State().Systems.At(sys.Name).Intent
+	if err != nil || sys.Action == api.RecoveryRefuse {
+		return err
 	}
-	return err
+	s := t.cfg.Replica.State()
+	sys.Intent = s.Systems.At(sys.Name).Intent
+	return t.propose(ctx, snapshots.AfterRecovery(s, t.src.state, sys.Name)...)
 }
 
 // createSystem downloads all data and packages of a system, and only then commits the system to the Raft log.
@@ -309,7 +322,7 @@ func (t *clusterRecovery) resumeSystem(ctx context.Context, sys *api.RecoveredSy
 			return err
 		}
 	}
-	return nil
+	return t.propose(ctx, t.lateChoices(t.cfg.Replica.State(), sys.Name)...)
 }
 
 func (t *clusterRecovery) startProgressReport(what string) func(done, total int64) {

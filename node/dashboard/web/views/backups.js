@@ -23,7 +23,8 @@ function survives({ survival }) {
 }
 
 /** @param {Api["BackupStatus"]} state */
-function offsite({ last_offsite, remotes }) {
+function offsite({ last_offsite, remotes, left_out }) {
+  if (left_out) return noted("warning", "none", left_out.reason);
   const doubts = (remotes ?? []).filter(({ doubt }) => doubt).map(({ remote, doubt }) => `${remote}: ${doubt}`);
   if (doubts.length === 0) return time(last_offsite, "None");
   return html`
