@@ -103,7 +103,7 @@ func TestRestoreOnWhichTheProgramDoesNotStart(t *testing.T) {
 	deployed(t, note("echo outdated >"))
 	deployed(t, cli(t, n, "snapshot", "notes"))
 	deployed(t, note("echo precious >"))
-	says(t, cli(t, n, "restore", "notes@1", "--yes"), ExitFailed, "its previous data was put back")
+	says(t, cli(t, n, "restore", "notes@1", "--yes"), ExitRolledBack, "the data of notes is unchanged")
 	deployed(t, cli(t, n, "restore", "notes", "--yes")) // the newest snapshot has them, too
 	Await(t, "the previous data", smokeTimeout, func() error { return note("grep precious").Failure() })
 }

@@ -40,7 +40,7 @@ func (c *called) live() string {
 		before := len(did)
 		for _, node := range []string{"id-n1", "id-n2"} {
 			own := own()
-			own.Callers, own.Idle = c.callers, map[string]bool{}
+			own.Callers, own.Idle, own.Leased = c.callers, map[string]bool{}, true
 			for _, r := range c.S.Instances.Prefix(node + "/") {
 				awake := r.Phase == state.Active
 				own.Idle[r.Key], own.Processes[r.Key] = awake, reconcile.Process{Running: awake, Armed: !awake, Claim: r.Claim}

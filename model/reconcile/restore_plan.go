@@ -25,7 +25,6 @@ type RestoreMethod string
 
 // The values of RestoreMethod.
 const (
-	RestoreInPlace      RestoreMethod = "in place"   // the agent of the instance's node restores the data itself, without a deployment
 	RestoreByDeployment RestoreMethod = "deployment" // a deployment restores it: dependents stop first, the data starts a new timeline, and a failure is rolled back
 	RestoreByTakeOver   RestoreMethod = "take-over"
 	RestoreByPromotion  RestoreMethod = "promotion"
@@ -102,9 +101,8 @@ func PlanRestore(s *state.State, req RestoreRequest) (RestorePlan, error) {
 
 // checkReadyForRestore returns a *Refusal if the instance's data cannot be replaced on its current node, in its current phase.
 func checkReadyForRestore(s *state.State, r state.Instance) error {
-	staysAsleep := r.Phase == state.Sleeping && !restoreNeedsDeployment(s, r)
 	switch {
-	case r.Halted != "" && !staysAsleep:
+	case r.Halted != "":
 		return &Refusal{Message: fmt.Sprintf("%s was stopped by %s, and a restore would start it", r.Service, r.Halted),
 			Hint: fmt.Sprintf("Start the service first: isonomia start %s --system %s. Or add --node %s, which starts the service, and the services that use it, with the restored data.", r.Service, r.System, s.NodeName(r.Node))}
 	case r.Phase == state.Failed: // a failed instance may be restored, because bad data may be why it has failed
@@ -114,13 +112,6 @@ func checkReadyForRestore(s *state.State, r state.Instance) error {
 	}
 	_, err := Custodian(s, r.System, r.Service)
 	return err
-}
-
-// restoreNeedsDeployment reports whether restoring r takes a deployment, because r's agent cannot do it alone. A replicated server, for example, needs a new
-// timeline, which takes its replicas out of sync.
-func restoreNeedsDeployment(s *state.State, r state.Instance) bool {
-	_, _, stored := state.InStore(s, r)
-	return stored || r.Replicates || r.Phase == state.Failed || len(s.UsersOf(r.InstanceSpec)) > 0
 }
 
 // planRestoreKeepingOldData plans a restore that keeps the current data as a snapshot.
@@ -145,8 +136,6 @@ func planRestoreKeepingOldData(s *state.State, r state.Instance, req RestoreRequ
 	switch {
 	case req.Onto != "":
 		p.Node = req.Onto
-	case !restoreNeedsDeployment(s, r):
-		p.Method, p.LedBy = RestoreInPlace, r.Node
 	case s.Nodes.At(r.Node).Server: // only a manager may lead the restore, because workers may not deploy
 		p.LedBy = r.Node
 	}

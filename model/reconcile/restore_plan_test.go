@@ -122,10 +122,8 @@ func wantedRestore(k restoreSubject, when restoreCondition, req reconcile.Restor
 		return "", "nothing to take over"
 	case when.stopped:
 		return "", "was stopped by ann"
-	case when.failed || k.used():
-		return reconcile.RestoreByDeployment, ""
 	}
-	return reconcile.RestoreInPlace, ""
+	return reconcile.RestoreByDeployment, ""
 }
 
 // TestRestoreMatrix plans each combination, and takes the plan through Apply and its gates.
@@ -164,14 +162,10 @@ func checkRestore(t *testing.T, c *modeltest.Cluster, k restoreSubject, when res
 	if source := []string{"new", "old"}[req.Generation]; method != reconcile.RestoreByPromotion && p.Source.ID != source {
 		t.Errorf("from %q, want %q", p.Source.ID, source)
 	}
-	if method != reconcile.RestoreInPlace && p.LedBy != "" && !c.S.Nodes.At(p.LedBy).Server {
+	if p.LedBy != "" && !c.S.Nodes.At(p.LedBy).Server {
 		t.Error("a worker leads it")
 	}
 	switch method {
-	case reconcile.RestoreInPlace:
-		if p.LedBy != "id-n1" || p.Present != reconcile.SavedFirst || len(p.Stops) > 0 {
-			t.Errorf("led by %q, present data %s, stops %v", p.LedBy, p.Present, p.Stops)
-		}
 	case reconcile.RestoreByDeployment:
 		checkDeployedRestore(t, c, k, when, p)
 	default:
@@ -314,4 +308,33 @@ func TestRestoreOfAStoredState(t *testing.T) {
 	wantRefusal(t, err, "nothing to take over")
 	p := wantSource(t, c, reconcile.RestoreRequest{TakeOver: true}, "new")
 	c.Must(p.TakeOver(c.S, reconcile.LeaseWait{MayRun: true}, false, modeltest.Epoch))
+}
+
+// The restore ends only once the data is loaded, and starts neither the service nor its user.
+func TestRestoreWakesNoService(t *testing.T) {
+	t.Parallel()
+	c := newCalled(t, onDemand("db", "state {}")+onDemand("web", `depends_on = ["db"]`))
+	old := c.AddSnapshot("db", state.Snapshot{ID: "old"})
+	c.live()
+	m, diags := wantSource(t, c.Cluster, reconcile.RestoreRequest{}, old.ID).Compose(config.ParseKnown, c.S, currentIntent(c.Cluster))
+	if diags.HasErrors() {
+		t.Fatal(diags)
+	}
+	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: "restore", Kind: state.KindDeploy, Source: currentIntent(c.Cluster).Source, At: modeltest.Epoch, Restores: true})...)
+	for round := 0; state.CanSettle(c.S, "default") != ""; round++ {
+		for _, r := range c.S.SystemInstances("default") {
+			if r.Phase == state.Starting || round > 20 {
+				t.Fatalf("%s is %s", r.Service, r.Phase)
+			}
+			c.Advance(r)
+		}
+	}
+	db := c.Instance("db")
+	if held := c.S.Custody.At(db.CustodyKey()); c.phases("db", "web") != "sleeping sleeping" || db.Snapshot != old.ID || held.Node != db.Node {
+		t.Errorf("they are %s, with the data %q and the custody %+v", c.phases("db", "web"), db.Snapshot, held)
+	}
+	c.call("web")
+	if did := c.live(); !strings.Contains(did, "start db") || !strings.Contains(did, "start web") {
+		t.Errorf("for a client, the nodes do: %s", did)
+	}
 }

@@ -15,9 +15,9 @@ import (
 
 // RestoreMates returns the restore request first, followed by those requests in with that can be carried out in the same deployment.
 func RestoreMates(s *state.State, first RestoreRequest, with []RestoreRequest) []RestoreRequest {
-	isDeployed := func(req RestoreRequest) bool { // a sleeping service is restored in place, without a deployment
+	isDeployed := func(req RestoreRequest) bool {
 		r, err := StateInstance(s, req.System, req.Service)
-		return err == nil && r.HasSnapshots() && r.Server() == "" && (r.Phase != state.Sleeping || restoreNeedsDeployment(s, r))
+		return err == nil && r.HasSnapshots() && r.Server() == ""
 	}
 	all := []RestoreRequest{first}
 	if first.TakeOver || !isDeployed(first) {

@@ -159,6 +159,9 @@ func (t *tx) makeGeneration(p Pending) Result {
 		for _, spec := range part.Added {
 			t.followHostPath(spec)
 			addInstance(t.s, spec, g, b.At)
+			if b.Restores {
+				t.keepAsleepInRestore(spec.Key)
+			}
 		}
 	}
 	for _, part := range p.Parts {

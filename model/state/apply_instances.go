@@ -278,6 +278,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		}
 	case r.Phase == Restored:
 		r.Snapshot = item.Snapshot.ID
+		r = t.sleepIfRestored(r)
 	case r.Phase == Failed && (was == Saving || was == Restoring) && r.storedAsleep():
 		r = asleep(r, r.Passed)
 		r.SaveFailed = was == Saving // until it has run again

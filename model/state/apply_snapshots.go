@@ -219,8 +219,8 @@ func (t *tx) holdSnapshots(c HoldSnapshots) Result {
 	return Result{}
 }
 
-// PinSnapshot keeps a snapshot from being dropped while the node with custody restores it in place. If that node's agent
-// dies, the pin lasts until the next restore or move.
+// PinSnapshot keeps a snapshot from being dropped while the node with custody restores it without a deployment, as releases
+// before Version 26 do. If that node's agent dies, the pin lasts until the next restore or move.
 type PinSnapshot struct {
 	Component string `cbor:"1,keyasint"` // key in State.Custody
 	Node      string `cbor:"2,keyasint"`

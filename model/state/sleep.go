@@ -1,6 +1,9 @@
 package state
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // A service with OnDemand runs only while it is used. Its instance always stays in its generation, with its place, its
 // numbers and its state. It starts once to prove that it works. Then it cycles through Active, Stopping, Sleeping and
@@ -190,6 +193,30 @@ func sleepsFirst(s *State, r Instance, g Generation) Instance {
 		}
 	}
 	return r
+}
+
+// keepAsleepInRestore spares a new instance the first start that proves it, if its service sleeps: a restore brings no new program. An instance whose
+// data is replaced does not count as asleep yet, so that the restore waits for the load, and fails with it.
+func (t *tx) keepAsleepInRestore(key string) {
+	r := t.s.Instances.At(key)
+	sleeps := func(o Instance) bool { return o.Phase == Sleeping && (o.Node == r.Node || o.Managed) }
+	if t.s.Version < eighthRelease || r.OnDemand == nil || r.Slept || !slices.ContainsFunc(t.s.ServiceInstances(r.System, r.Service), sleeps) {
+		return
+	}
+	c := t.s.Custody.At(r.CustodyKey())
+	r.SleepsOnceRestored = r.Managed && (c.Wanted != "" || c.Snapshot != "" && !c.CameFrom(r.InstanceSpec))
+	r.Slept = !r.SleepsOnceRestored
+	putInstance(t.s, r)
+}
+
+// sleepIfRestored gives an instance with SleepsOnceRestored the custody of the data that it has loaded, and returns it asleep.
+func (t *tx) sleepIfRestored(r Instance) Instance {
+	if !r.SleepsOnceRestored || r.Obsolete || r.Halted != "" || t.s.Custody.At(r.CustodyKey()).Snapshot != r.Snapshot {
+		return r
+	}
+	putCustody(t.s, r.CustodyKey(), AfterActive(t.s, r.InstanceSpec, t.index))
+	r.SleepsOnceRestored, r.Slept = false, true
+	return asleep(r, r.Passed)
 }
 
 // demand changes when instances sleep.

@@ -540,6 +540,8 @@ type Instance struct {
 	Addresses StoredAddresses `cbor:"95,keyasint,omitempty" json:",omitempty"`
 	// HasServed says that clients could write to its mounts, through this instance or through one that it replaces. Since Version 26.
 	HasServed bool `cbor:"100,keyasint,omitempty" json:",omitempty"`
+	// SleepsOnceRestored says that a restore replaces the data of a sleeping service, which is not to start for that. Since Version 26.
+	SleepsOnceRestored bool `cbor:"120,keyasint,omitempty" json:",omitempty"`
 }
 
 // Phase is a stage in the life of an instance. Claims and reports set it; the leader sets only the phases marked "leader".

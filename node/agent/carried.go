@@ -33,7 +33,7 @@ func (i *instances) hostingServerSocketDir(carrier string) string {
 	return i.dir.replicatedServerDir(carrier) // nothing listens at this path, whereas "" would select the machine's own database server
 }
 
-// ownerEpochForRestoreMarker returns the epoch of the data's ownership record, to store in the marker file of an in-place restore. A database in a
+// ownerEpochForRestoreMarker returns the epoch of the data's ownership record, as the marker file of an unfinished restore has it. A database in a
 // replicated server can return to a node without the load that clears an old marker; finishing that old restore would undo all writes since the
 // failover. Other data needs no epoch: on a mirror, the marker moves with the disk.
 func ownerEpochForRestoreMarker(s *state.State, r state.Instance) uint64 {

@@ -2,11 +2,13 @@ package agent
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
@@ -14,7 +16,8 @@ func TestFailoverEndsAnInterruptedRestore(t *testing.T) {
 	t.Parallel()
 	c, stage := modeltest.NewReplicated(t, "replicas = 1"), data.Stage(t.TempDir())
 	db := c.Instance("db")
-	if err := stage.BeginRestoreIn(ownerEpochForRestoreMarker(c.S, db), state.Snapshot{ID: "old"}); err != nil {
+	marker := fmt.Appendf(nil, `{"ID": "old", "CustodyEpoch": %d}`, ownerEpochForRestoreMarker(c.S, db))
+	if err := os.WriteFile(filepath.Join(string(stage), "restoring.json"), marker, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.Sync("n2")

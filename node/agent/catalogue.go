@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
@@ -95,22 +94,6 @@ func (c Catalogue) recordVerification(ctx context.Context, snap state.Snapshot, 
 		c.cfg.Log.Warn("cannot record the result of a snapshot's verification", "service", snap.Service, "generation", snap.Generation, "err", err)
 	}
 }
-
-// pin keeps a snapshot of r's state in the catalogue until unpin is called.
-func (c Catalogue) pin(ctx context.Context, r state.Instance, snap state.Snapshot) (unpin func(), err error) {
-	set := func(ctx context.Context, id string) error {
-		ctx, cancel := context.WithTimeout(ctx, pinTimeout)
-		defer cancel()
-		res, err := c.cfg.Replica.Propose(ctx, state.PinSnapshot{Component: r.CustodyKey(), Node: c.cfg.Node, ID: id})
-		if err != nil {
-			return err
-		}
-		return res[0].Err()
-	}
-	return func() { _ = set(context.WithoutCancel(ctx), "") }, set(ctx, snap.ID) // at worst one snapshot more is kept
-}
-
-const pinTimeout = 30 * time.Second
 
 // holdCopies fetches the missing snapshots that this node should hold, and records them in State. It returns how many it fetched.
 func (c Catalogue) holdCopies(ctx context.Context, s *state.State) (int, error) {

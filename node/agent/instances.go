@@ -469,7 +469,7 @@ func (i *instances) load(ctx context.Context, s *state.State, r state.Instance, 
 	return l, err
 }
 
-// finishRestore finishes a restore that was under way when the agent died. Without one it does nothing.
+// finishRestore finishes a restore that an earlier release began without a deployment, and left a marker of. Without one it does nothing.
 func (i *instances) finishRestore(ctx context.Context, s *state.State, r state.Instance) error {
 	if !r.Managed {
 		return nil

@@ -106,13 +106,8 @@ func (a *Agent) FrozenForSnapshot(s *state.State, r state.Instance) (writers []s
 	return []string{r.Key}, snapshots.MustNotRestart(s, r.InstanceSpec) || isDatabase || r.IsJob() // a run cannot be begun again
 }
 
-// restartError says that an instance does not start after the work on its data.
-type restartError struct{ error }
-
-func (e restartError) Unwrap() error { return e.error }
-
-// whileStopped stops an instance, runs f, and starts the instance again even if f fails, unless it sleeps or has finished. If a restore can be neither
-// finished nor undone, the agent loop retries it. The caller's cancellation is ignored, because the instance must be started again.
+// whileStopped stops an instance, runs f, and starts the instance again even if f fails, unless it sleeps or has finished.
+// The caller's cancellation is ignored, because the instance must be started again.
 func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(context.Context) error) (pause time.Duration, err error) {
 	ctx = context.WithoutCancel(ctx)
 	defer a.paused.Lock(r.Key)() // a frozen program cannot stop in order
@@ -123,9 +118,6 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 		return 0, fmt.Errorf("stop %s: %w", r.Service, err)
 	}
 	err = f(ctx)
-	if unfinished := a.instances.finishRestore(ctx, s, r); unfinished != nil {
-		return time.Since(began), errors.Join(err, unfinished)
-	}
 	if r.Phase == state.Sleeping {
 		return 0, err
 	}
@@ -134,7 +126,7 @@ func (a *Agent) whileStopped(ctx context.Context, r state.Instance, f func(conte
 		return time.Since(began), err // it is started when there is a lease again
 	}
 	if failed := a.instances.start(ctx, s, r); failed != nil && !isOver(r, failed) {
-		err = errors.Join(err, restartError{fmt.Errorf("start %s again: %w", r.Service, failed)}) // the agent loop repairs it
+		err = errors.Join(err, fmt.Errorf("start %s again: %w", r.Service, failed)) // the agent loop repairs it
 	}
 	return time.Since(began), err
 }

@@ -95,7 +95,7 @@ func (s *site) snapshot() state.Snapshot {
 	return taken.Snapshot
 }
 
-// restore goes back to the first snapshot, by the method that PlanRestore chooses.
+// restore goes back to the first snapshot.
 func (s *site) restore() {
 	s.insist(func() error {
 		p, err := reconcile.PlanRestore(s.state(), reconcile.RestoreRequest{System: "default", Service: "db", Generation: 1})
@@ -111,26 +111,11 @@ func (s *site) restore() {
 }
 
 func (s *site) carryOut(p reconcile.RestorePlan) error {
-	if p.Method == reconcile.RestoreByDeployment {
-		m, diags := p.Compose(parsed.Model, s.state(), s.intent())
-		if diags.HasErrors() {
-			return errors.New(diags.Error())
-		}
-		return s.deploy(m, s.intent().Source)
+	m, diags := p.Compose(parsed.Model, s.state(), s.intent())
+	if diags.HasErrors() {
+		return errors.New(diags.Error())
 	}
-	err := s.machine(p.LedBy).request(func(ctx context.Context, a *Agent) error {
-		_, err := a.Restore(ctx, p.Instance, p.Source)
-		return err
-	})
-	s.settle()
-	s.reboot(s.holder()) // no later start may load the snapshot again
-	return err
-}
-
-func (s *site) reboot(m *machine) {
-	m.powerOff()
-	m.startAgent()
-	s.settle()
+	return s.deploy(m, s.intent().Source)
 }
 
 // loseHolder has the holder suffer an outage until the service has been taken over.

@@ -61,7 +61,7 @@ type story struct {
 var stories = []story{
 	{"snapshot-stopped", 2, ownState, func(s *site) { s.snapshot() }},
 	{"snapshot-paused", 2, sharedFiles, func(s *site) { s.snapshot() }},
-	{"restore-in-place", 2, ownState, (*site).restore},
+	{"restore-alone", 2, ownState, (*site).restore},
 	{"restore-by-deployment", 2, sharedFiles, (*site).restore},
 	{"move-and-back", 2, ownState, func(s *site) {
 		s.pin("n2")

@@ -14,7 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/data/snapshotter"
@@ -166,9 +165,6 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 		var c change
 		c, err = planChange(s, restorePlanRequest(s, r, snap), nil)
 		p.Plans = append(p.Plans, apiPlan(s, c))
-		p.addDataReplacementSteps(s, d)
-	case reconcile.RestoreInPlace:
-		err = checkLoads(s, []state.InstanceSpec{r.InstanceSpec}, []state.Return{timelines.ReturnTo(s, snap)})
 		p.addDataReplacementSteps(s, d)
 	}
 	if err == nil && d.Method != reconcile.RestoreByTakeOver {

@@ -45,7 +45,7 @@ func TestActionPlans(t *testing.T) {
 	says(restore(api.RestoreRequest{Service: "db"}), "stop first: web", "is saved", "Action:restart Service:db", "Generation:1")
 	c.Judge(c.AddSnapshot("solo", state.Snapshot{ID: "b"}), state.VerdictBad)
 	says(restore(api.RestoreRequest{Service: "solo"}), "refused: snapshot 1")
-	says(restore(api.RestoreRequest{Service: "solo", Generation: 1}), "Warnings:[snapshot 1 has failed", "Plans:[]")
+	says(restore(api.RestoreRequest{Service: "solo", Generation: 1}), "Warnings:[snapshot 1 has failed", "Action:restart Service:solo")
 
 	c.Fenced(home)
 	says(restore(api.RestoreRequest{Service: "db"}), "refused: the data of db is on "+home)

@@ -125,13 +125,12 @@ func (n *Restorer) restore(ctx context.Context, req api.RestoreRequest) (api.Res
 			return n.promoteReplica(ctx, s, p, req.Force)
 		case reconcile.RestoreByTakeOver:
 			return n.failOverFromSnapshot(ctx, s, p, req)
-		case reconcile.RestoreByDeployment:
-			return n.restoreAsDeployment(ctx, s, []reconcile.RestorePlan{p}, req.By)
-		default:
-			out, err := n.Agent.Restore(ctx, p.Instance, p.Source)
-			out.Warning = reconcile.Disagreement(s, []state.Snapshot{p.Source})
-			return out, err
 		}
+		if self := s.Nodes.At(n.Cluster.Self); !self.Server { // a manager of the previous release expects the data's node to restore without a deployment
+			return api.Restored{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: the worker %s has been upgraded, and cannot lead a restore", self.Name),
+				Hint: fmt.Sprintf("Run the command on an upgraded manager, or add --node %s.", self.Name)}
+		}
+		return n.restoreAsDeployment(ctx, s, []reconcile.RestorePlan{p}, req.By)
 	})
 }
 

@@ -57,14 +57,3 @@ func (n *Deployer) hostPathRestoreWarnings(ctx context.Context, s *state.State, 
 	}
 	return warnings
 }
-
-// awaitUndo waits for the rollback of a restore that has failed in a host path, whose files are a mixture until then. It returns the failed
-// deployment, as stuck if the rollback is.
-func (n *Restorer) awaitUndo(ctx context.Context, failed state.Intent) (state.Intent, error) {
-	s := n.Cluster.Raft.State()
-	undo, _, err := n.awaitDeploymentOutcome(ctx, nil, api.DeployReply{System: failed.System, Intent: s.Systems.At(failed.System).Intent, Index: s.Index})
-	if undo.Outcome == state.Stuck {
-		failed.Outcome = state.Stuck
-	}
-	return failed, err
-}

@@ -76,7 +76,7 @@ func planRestoreOnNamedNode(s *state.State, p reconcile.RestorePlan, why string)
 		Origin: in.Origin, Why: why, Restores: p.Source.Generation != 0}), checkLoads(s, m.Instances, m.Returns)
 }
 
-// restoreAsDeployment restores the data of several services in place, as one deployment. The services that use the data stop first, and their clients
+// restoreAsDeployment restores the data of several services on their present nodes, as one deployment. The services that use the data stop first, and their clients
 // wait. If one restore fails, all are rolled back.
 func (n *Restorer) restoreAsDeployment(ctx context.Context, s *state.State, plans []reconcile.RestorePlan, by string) (api.Restored, error) {
 	began := time.Now().UTC()
@@ -111,7 +111,7 @@ func (n *Restorer) restoreAsDeployment(ctx context.Context, s *state.State, plan
 		return api.Restored{}, err
 	}
 	in, pause, err := n.awaitDeploymentOutcome(ctx, servicesStoppedByRestores(s, plans), rep)
-	if err == nil && in.Outcome == state.RolledBack && len(changes) > 0 {
+	if err == nil && in.Outcome == state.RolledBack {
 		in, err = n.awaitUndo(ctx, in)
 	}
 	if err != nil {
@@ -137,6 +137,16 @@ func (n *Restorer) restoreAsDeployment(ctx context.Context, s *state.State, plan
 		all[0].With = new(all[1:])
 	}
 	return all[0], nil
+}
+
+// awaitUndo waits until the rollback of a failed restore has put the previous data back. It returns the failed deployment, as stuck if the rollback is.
+func (n *Restorer) awaitUndo(ctx context.Context, failed state.Intent) (state.Intent, error) {
+	s := n.Cluster.Raft.State()
+	undo, _, err := n.awaitDeploymentOutcome(ctx, nil, api.DeployReply{System: failed.System, Intent: s.Systems.At(failed.System).Intent, Index: s.Index})
+	if undo.Outcome == state.Stuck {
+		failed.Outcome = state.Stuck
+	}
+	return failed, err
 }
 
 // failedRestoreError says what has happened to the data in a restore whose deployment did not succeed.

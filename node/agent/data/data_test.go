@@ -78,7 +78,7 @@ func TestDumpAndLoad(t *testing.T) {
 	if err != nil || first.Live || first.Fresh == 0 || first.Snapshot.Files != 1 {
 		t.Fatalf("%+v, %v", first, err)
 	}
-	if err := source.Stage.BeginRestoreIn(0, first.Snapshot); err != nil {
+	if err := markRestore(source.Stage, first.Snapshot.ID); err != nil {
 		t.Fatal(err)
 	}
 	write(t, source, "two")
@@ -92,6 +92,11 @@ func TestDumpAndLoad(t *testing.T) {
 	if snap, err := source.Stage.RestoringIn(0); err != nil || snap.ID != first.Snapshot.ID {
 		t.Errorf("the note of the source's own restore: %q, %v", snap.ID, err)
 	}
+}
+
+// markRestore leaves the marker of an earlier release's unfinished restore.
+func markRestore(stage Stage, id string) error {
+	return os.WriteFile(filepath.Join(string(stage), restoringFile), []byte(`{"ID": "`+id+`"}`), 0o600)
 }
 
 // After a warm copy the load has nothing left to write.
@@ -132,7 +137,7 @@ func TestSweep(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := errors.Join(stage.BeginRestoreIn(0, state.Snapshot{ID: "x"}), stage.Sweep()); err != nil {
+	if err := errors.Join(markRestore(stage, "x"), stage.Sweep()); err != nil {
 		t.Fatal(err)
 	}
 	if left, err := os.ReadDir(string(stage)); err != nil || len(left) != 1 || left[0].Name() != restoringFile {

@@ -56,23 +56,11 @@ func (s Stage) Sweep() error {
 	return err
 }
 
+// restoreMarker was written by releases that restored without a deployment. The service must not start until its snapshot is loaded. It counts only
+// in one epoch of the data's custody.
 type restoreMarker struct {
 	state.Snapshot
 	CustodyEpoch uint64 `json:",omitempty"`
-}
-
-// BeginRestoreIn writes a marker that the state is being replaced. From then on the service must not start until the
-// snapshot is loaded. The marker counts only in one epoch of the state's custody.
-func (s Stage) BeginRestoreIn(epoch uint64, snap state.Snapshot) error {
-	path, err := s.path(restoringFile)
-	if err != nil {
-		return err
-	}
-	b, err := json.Marshal(restoreMarker{snap, epoch})
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(path, b, 0o600)
 }
 
 // EndRestore removes the marker, if there is one.
