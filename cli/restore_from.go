@@ -43,7 +43,7 @@ func (s *restoreSourceFlags) check(cmd *cobra.Command) (err error) {
 		return usagef("isonomia snapshots shows the periods that can be restored", "--at cannot be combined with --dry-run or --node")
 	case s.remote != "" && s.backup == "":
 		return usagef("add --from-backup latest", "--remote selects the remote that stores a backup, so it needs --from-backup")
-	case s.isSet() && changed("dry-run"):
+	case s.isSet() && changed("dry-run") && !changed("path"):
 		return usagef("the plan can be made only after the snapshot is copied, and a dry run copies nothing", "--dry-run cannot be combined with --from-system or --from-backup")
 	case s.isSet() && changed("node"):
 		return usagef("restore first, and then move the service", "--node cannot be combined with --from-system or --from-backup")

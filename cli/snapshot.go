@@ -206,7 +206,7 @@ func snapshotText(s api.SnapshotTaken) string {
 }
 
 func newRestoreCommand(c *console) *cobra.Command {
-	var system, node string
+	var system, node, path string
 	var yes, takeOver, force, dryRun, empty, together bool
 	var from restoreSourceFlags
 	cmd := &cobra.Command{
@@ -221,6 +221,9 @@ func newRestoreCommand(c *console) *cobra.Command {
 			"A restore stops the services that use the data, and saves the current data as a new snapshot. It then loads and verifies the\n" +
 			"old snapshot, and starts the services again. Nothing is lost, because everything that was written after the old snapshot is\n" +
 			"in the new snapshot. If any step fails, the data stays as it was.\n\n" +
+			"With --path, only that file or directory is restored, with its owner, permissions, times and attributes, and no service\n" +
+			"stops. A directory gets the files that it lacks or that differ, and keeps all others. The command asks only before it\n" +
+			"replaces a file, whose current version is then not kept. It refuses to restore the files of a database.\n\n" +
 			"With --node, the service also moves to that node.\n\n" +
 			"With --take-over, a service whose node is down continues on another node, from the snapshot. Data that was written after the\n" +
 			"snapshot stays on the old node. If the service has a lease (a time-limited permission to run), the command first waits until\n" +
@@ -236,6 +239,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 			"psql.",
 		Example: "  isonomia restore uploads --dry-run\n" +
 			"  isonomia restore uploads@12 --yes\n" +
+			"  isonomia restore uploads@12 --path 2027/cat.jpg\n" +
 			"  isonomia restore uploads@12 --node n3\n" +
 			"  isonomia restore uploads --take-over\n" +
 			"  isonomia restore uploads --system staging --from-system prod\n" +
@@ -254,6 +258,9 @@ func newRestoreCommand(c *console) *cobra.Command {
 			}
 			if empty && len(args) == 0 {
 				return usagef("name the service", "--empty is for one service, and none was named")
+			}
+			if cmd.Flags().Changed("path") && (len(args) == 0 || path == "") { // an unset shell variable must not restore all data
+				return usagef("for example isonomia restore uploads@12 --path cat.jpg", "--path needs a value, and the name of a volume or service")
 			}
 			if force && !takeOver {
 				return usagef("add --take-over", "--force is for a take-over, so it needs --take-over")
@@ -275,6 +282,10 @@ func newRestoreCommand(c *console) *cobra.Command {
 			asked, err := parseRestoreArgs(api.RestoreRequest{System: system, TakeOver: takeOver, Force: force}, args, together)
 			if err != nil {
 				return err
+			}
+			if path != "" {
+				return c.restorePath(cmd.Context(), client, api.RestorePathRequest{System: asked.System, Service: asked.Service, Path: path, Generation: asked.Generation,
+					FromSystem: from.system, FromBackup: backupSelectorWithZone(from.backup), Remote: from.remote, Replace: yes, DryRun: dryRun})
 			}
 			if node != "" {
 				return c.restoreOnto(cmd.Context(), asked, node, yes, dryRun)
@@ -331,6 +342,10 @@ func newRestoreCommand(c *console) *cobra.Command {
 	cmd.Flags().BoolVar(&empty, "empty", false, "start the service without data, because its data was lost with a removed node")
 	for _, source := range []string{"node", "take-over", "from-system", "from-backup", "at"} {
 		cmd.MarkFlagsMutuallyExclusive("empty", "together", source)
+	}
+	cmd.Flags().StringVar(&path, "path", "", "restore only the file or directory at this `PATH` within the data, without stopping any service")
+	for _, other := range []string{"node", "take-over", "together", "empty", "at"} {
+		cmd.MarkFlagsMutuallyExclusive("path", other)
 	}
 	return cmd
 }

@@ -22,6 +22,8 @@ func isDestructive(cmd *cobra.Command) bool {
 		"start", "restart", "run", "exec", "cp", "port-forward", "config show", "module shell", "drill",
 		"snapshot", "snapshots", "snapshots diff", "snapshots export", "snapshots resolve", "snapshots salvage":
 		return false
+	case "restore": // a single path replaces nothing unasked
+		return !cmd.Flags().Changed("path") || isBoolFlagSet(cmd, "yes")
 	}
 	return true
 }

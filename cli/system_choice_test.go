@@ -69,6 +69,8 @@ func TestChoiceOfSystem(t *testing.T) {
 		{line: "top -p shop", want: "shop"},
 		{line: "logs of-blog", want: "blog"},
 		{line: "snapshots salvage of-blog", want: "blog"},
+		{line: "restore of-blog --path a", want: "blog"},
+		{line: "restore of-blog --path a --yes", want: api.CodeUsage},
 		{line: "restart of-default@n1", want: api.CodeUsage},
 		{line: "deploy elsewhere", typed: "\n", want: "default"},
 		{line: "secret set key", typed: "\n", want: "blog"},

@@ -184,6 +184,11 @@ service "sessions" {
   type = "sqlite-database"
 }
 
+service "papers" {
+  type     = "fileset"
+  settings = { stateDirs = "in" }
+}
+
 service "web" {
   type       = "process"
   depends_on = ["sessions"]
@@ -286,6 +291,8 @@ func (n tour) snapshots() {
 	n.ask("POST /v1/restore/plan", `{"service": "db"}`)
 	n.ask("POST /v1/restore/whole/plan", `{}`)
 	n.ask("POST /v1/restore", `{"service": "db"}`)
+	n.ask("POST /v1/snapshots", `{"service": "papers"}`)
+	n.ask("POST /v1/restore/path", `{"service": "papers", "path": "."}`)
 	n.ask("POST /v1/check", `{"restore": true}`)
 	n.ask("POST /v1/gc", `{"keep": 1, "packages": true, "dry_run": true}`)
 	n.ask("POST /v1/sequence", `{"steps": [{"route": "/v1/gc", "body": {"dry_run": true}}, {"route": "/v1/drain", "body": {"node": "none"}}]}`)

@@ -10,7 +10,9 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate/modules/statetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/cluster"
 )
 
 // usedModel has files and a database, and a program that has both open, sits among the files, and ends if it cannot write.
@@ -103,6 +105,50 @@ func TestStatesInUse_Long(t *testing.T) {
 	}
 	if !slices.ContainsFunc(list, func(s api.Snapshot) bool { return s.Stray && strings.Contains(s.Why, "as it was found") }) {
 		t.Errorf("what was damaged is not kept: %+v", list)
+	}
+}
+
+func TestRestoreOfOnePath(t *testing.T) {
+	t.Parallel()
+	n := tour{startNode(t, "n1", nil)}
+	n.deploy(usedModel, nil)
+	in := filepath.Join(string(n.dir), "state", "default", "papers", "live", "in")
+	write := func(name, text string) { testkit.Check(t, os.WriteFile(filepath.Join(in, name), []byte(text), 0o640)) }
+	write("letter", "saved")
+	write("app.db", fmt.Sprintf("%-512s", "SQLite format 3\x00"))
+	n.ask("POST /v1/recovery-key/confirm", `{"recovery_key": %q}`, n.field("text", n.ask("POST /v1/recovery-key", "")))
+	n.ask("POST /v1/backup/remotes", `{"name": "disk", "url": %q}`, "file://"+t.TempDir())
+	n.ask("POST /v1/backup/run", `{}`)
+	write("app.db", "overwritten")
+	before := n.fsm.State()
+	for _, backup := range []string{"", "latest"} {
+		write("letter", "newer")
+		for _, step := range []struct {
+			service, path  string
+			replace        bool
+			refusal, holds string
+		}{
+			{"papers", "in/letter", false, "--yes", "newer"},
+			{"papers", "in/absent", true, "has no file or directory", "newer"},
+			{"papers", "../in/letter", true, "not a path within", "newer"},
+			{"papers", "in", true, "SQLite database", "newer"},
+			{"db", "database.sqlite", true, "files of a database", "newer"},
+			{"papers", "in/letter", true, "", "saved"},
+			{"papers", "in/letter", false, "", "saved"},
+		} {
+			_, err := n.RestorePath(t.Context(), api.RestorePathRequest{Service: step.service, Path: step.path, Replace: step.replace, FromBackup: backup})
+			said := ""
+			if err != nil {
+				said = err.Error() + cluster.AsError(err).Hint
+			}
+			if got, _ := os.ReadFile(filepath.Join(in, "letter")); string(got) != step.holds || (err == nil) != (step.refusal == "") || !strings.Contains(said, step.refusal) {
+				t.Errorf("%+v from the backup %q: the file has %q: %v", step, backup, got, err)
+			}
+		}
+	}
+	after := n.fsm.State()
+	if after.Snapshots.Len() != before.Snapshots.Len() || after.Systems.At("default").Generation != before.Systems.At("default").Generation {
+		t.Error("it has added a snapshot or a generation")
 	}
 }
 

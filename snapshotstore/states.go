@@ -327,6 +327,10 @@ func (s *Store) eachChunk(ctx context.Context, root ID, each func(path string, l
 	if err != nil {
 		return err
 	}
+	return s.eachChunkOf(ctx, top, each)
+}
+
+func (s *Store) eachChunkOf(ctx context.Context, top *tree.Entry, each func(path string, l tree.Leaf) error) error {
 	return s.trees.Walk(ctx, ".", top, func(path string, e *tree.Entry) error {
 		if e.Kind != tree.File {
 			return nil

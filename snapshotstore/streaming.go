@@ -32,20 +32,30 @@ type Contents interface {
 //
 // Every object must pass CheckKeys with keys. A read fails with a *SourceError if a source fails, and otherwise with ErrMissing.
 func (s *Store) Streaming(ctx context.Context, root ID, sources []Source, keys ...[32]byte) (Contents, error) {
-	check, err := s.keyCheck(keys)
+	st, err := s.newStream(ctx, sources, keys)
 	if err != nil {
 		return nil, err
 	}
 	if err := s.Fetch(ctx, root, sources, FetchOptions{Outline: true, Patient: true}); err != nil {
 		return nil, err
 	}
-	st := &snapshotStream{s: s, ctx: ctx, sources: sources, check: check, chunks: paged.NewMap(s.dir)}
-	if err := st.groupChunksIntoWindows(root); err != nil {
+	if err := s.eachChunk(ctx, root, st.expect); err != nil {
 		return nil, err
 	}
+	return st.view(), nil
+}
+
+func (s *Store) newStream(ctx context.Context, sources []Source, keys [][32]byte) (*snapshotStream, error) {
+	check, err := s.keyCheck(keys)
+	return &snapshotStream{s: s, ctx: ctx, sources: sources, check: check, chunks: paged.NewMap(s.dir), windows: []*chunkWindow{{}}}, err
+}
+
+// view returns a store that reads through the stream.
+func (st *snapshotStream) view() *Store {
+	s := st.s
 	view := &Store{dir: s.dir, opts: s.opts, disk: s.disk, keys: s.keys, log: s.log, packs: s.packs}
 	view.opts.workers = min(s.opts.workers, streamingFetchWorkers)
-	return view.readingWith(st.getObject), nil
+	return view.readingWith(st.getObject)
 }
 
 type snapshotStream struct {
@@ -64,27 +74,26 @@ type snapshotStream struct {
 // chunkWindow is a run of consecutive chunks that are fetched in one request.
 type chunkWindow struct {
 	first, count uint32 // range of indexes in snapshotStream.chunks
+	bytes        uint64
 	next         *chunkWindow
 	load         func() (map[ID][]byte, error) // nil while the window's chunks are not in memory
 	passed       bool
 }
 
-func (st *snapshotStream) groupChunksIntoWindows(root ID) error {
-	w, size := &chunkWindow{}, uint64(0)
-	st.windows = []*chunkWindow{w}
-	return st.s.eachChunk(st.ctx, root, func(_ string, l tree.Leaf) error {
-		if st.s.packs.touch(l.ID) || st.chunks.Has(l.ID) {
-			return nil
-		}
-		if size += l.Bytes; size > fetchWindowBytes || w.count == fetchBatch {
-			w.next = &chunkWindow{first: w.first + w.count}
-			w, size = w.next, l.Bytes
-			st.windows = append(st.windows, w)
-		}
-		st.chunks.Add(l.ID, paged.Value{uint64(len(st.windows) - 1)})
-		w.count++
+// expect adds a chunk to the last window, or to a new one.
+func (st *snapshotStream) expect(_ string, l tree.Leaf) error {
+	if st.s.packs.touch(l.ID) || st.chunks.Has(l.ID) {
 		return nil
-	})
+	}
+	w := st.windows[len(st.windows)-1]
+	if w.bytes+l.Bytes > fetchWindowBytes || w.count == fetchBatch {
+		w.next = &chunkWindow{first: w.first + w.count}
+		w = w.next
+		st.windows = append(st.windows, w)
+	}
+	st.chunks.Add(l.ID, paged.Value{uint64(len(st.windows) - 1)})
+	w.count, w.bytes = w.count+1, w.bytes+l.Bytes
+	return nil
 }
 
 func (st *snapshotStream) getObject(id ID, in *tree.Scratch) ([]byte, error) {
@@ -96,6 +105,9 @@ func (st *snapshotStream) getObject(id ID, in *tree.Scratch) ([]byte, error) {
 			plain, err = st.s.VerifyObject(id, stored, in)
 		} else if err == nil {
 			err = &MissingError{id}
+		}
+		if isChunk := in != nil; err == nil && !isChunk && st.check(id, stored) == nil { // lists and directories are read several times
+			_, err = st.s.packs.append(id, stored)
 		}
 	}
 	if err != nil {

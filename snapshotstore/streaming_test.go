@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 // lending is a store as a source, which counts what it sends.
@@ -124,7 +124,7 @@ func TestExportPart(t *testing.T) {
 	root := s.snapshot(t, dir, nil)
 	var out bytes.Buffer
 	for _, absent := range []string{"z", "a/b", "symlink/e"} {
-		if err := s.ExportPart(t.Context(), root, absent, &out); !errors.Is(err, archive.ErrNoPath) || out.Len() > 0 {
+		if err := s.ExportPart(t.Context(), root, absent, &out); !errors.Is(err, tree.ErrNoPath) || out.Len() > 0 {
 			t.Errorf("%s: %v, after %d bytes", absent, err, out.Len())
 		}
 	}

@@ -36,7 +36,7 @@ func CheckHostPathRestore(s *state.State, r state.InstanceSpec) error {
 	for _, o := range users {
 		if o.System != r.System && (o.Node == r.Node || isShared) && slices.ContainsFunc(rights.Mounts(o.Spec.Launch), overlaps) {
 			return &Refusal{Message: fmt.Sprintf("%s cannot be restored, because the service %s of the system %s also uses it", path, o.Service, o.System),
-				Hint: fmt.Sprintf("Take %s down until the restore has finished, or copy single files out of a snapshot with isonomia snapshots resolve.", o.System)}
+				Hint: fmt.Sprintf("Take %s down until the restore has finished, or restore single files with --path.", o.System)}
 		}
 	}
 	return nil

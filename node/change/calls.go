@@ -34,6 +34,9 @@ var (
 // callCompareHostPath has no Timeout, because it walks the files of a host path, and may have to fetch the snapshot.
 var callCompareHostPath = rpc.Call[agent.HostPathComparison, api.HostPathChange]{Pattern: "POST /compare-host-path", From: rpc.Managers, Idempotent: true}
 
+// callPutPath has no Timeout, because it writes the files that it restores.
+var callPutPath = rpc.Call[agent.PathRestore, api.RestoredPath]{Pattern: "POST /put-path", From: rpc.Managers}
+
 // callStoreUnused has no Timeout, because it takes a snapshot of the unused volume or database that it names.
 var callStoreUnused = rpc.Call[string, struct{}]{Pattern: "POST /store-unused", From: rpc.Managers, Idempotent: true}
 
@@ -63,6 +66,7 @@ var (
 var (
 	callCopySnapshot = rpc.Call[api.CopySnapshotRequest, api.Snapshot]{Pattern: "POST /v1/snapshots/copy", From: rpc.AsRoute}
 	callSalvage      = rpc.Call[api.SalvageRequest, api.Salvage]{Pattern: "POST /v1/snapshots/salvage", From: rpc.AsRoute}
+	callRestorePath  = rpc.Call[api.RestorePathRequest, api.RestoredPath]{Pattern: "POST /v1/restore/path", From: rpc.AsRoute}
 	callRestore      = rpc.Call[api.RestoreRequest, api.Restored]{Pattern: "POST /v1/restore", From: rpc.AsRoute}
 )
 
@@ -88,6 +92,7 @@ func (n *Restorer) PeerHandlers() []rpc.Handler {
 	return []rpc.Handler{
 		rpc.Serve(callLoginDatabases, n.Agent.DatabasesWithLogins),
 		rpc.Serve(callCompareHostPath, n.Agent.CompareHostPath),
+		rpc.Serve(callPutPath, n.Agent.RestorePath),
 		rpc.Serve(callRestoreRemarks, n.handleRestoreRemarks),
 	}
 }

@@ -364,6 +364,10 @@ func (n *Server) snapshotRoutes() []route.Route {
 		ID: "restore", Summary: "Restore a snapshot",
 		Body: route.JSON[api.RestoreRequest]("service"), Answer: route.JSON[api.Restored](),
 	}, {
+		Pattern: "POST /v1/restore/path", Right: access.Deploy, Handler: handle(asked(n.postRestorePath)),
+		ID: "restorePath", Summary: "Restore one file or directory, while its service keeps running",
+		Body: route.JSON[api.RestorePathRequest]("service", "path"), Answer: route.JSON[api.RestoredPath](),
+	}, {
 		Pattern: "POST /v1/promote/plan", Right: access.See, Handler: handle(asked(n.cfg.Restorer.PreviewPromotion)),
 		ID: "planPromote", Summary: "Show what promoting a replica would do",
 		Body: route.JSON[api.PromoteRequest]("service"), Answer: route.JSON[api.ActionPlan](),

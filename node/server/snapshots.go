@@ -26,7 +26,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/view"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
-	"github.com/isonomia-mesh/isonomia/snapshotstore/archive"
+	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 func (n *Server) getSnapshots(r *http.Request) (any, error) {
@@ -60,6 +60,13 @@ func (n *Server) postCopySnapshot(ctx context.Context, req api.CopySnapshotReque
 	}
 	req.System = cluster.SystemOf(req.System)
 	return n.cfg.Restorer.CopySnapshot(ctx, req)
+}
+
+func (n *Server) postRestorePath(ctx context.Context, req api.RestorePathRequest) (api.RestoredPath, error) {
+	if _, err := stateForCopy(ctx, n.cluster, cmp.Or(req.FromSystem, cluster.SystemOf(req.System))); err != nil {
+		return api.RestoredPath{}, err
+	}
+	return n.cfg.Restorer.RestorePath(ctx, req)
 }
 
 func (n *Server) postWholeCopy(ctx context.Context, req api.WholeCopyRequest) (api.WholeCopy, error) {
@@ -112,7 +119,7 @@ func (n *Server) getArchive(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
 	stored := func(w io.Writer) error { return n.cfg.States.Export(r.Context(), snap, r.URL.Query().Get("path"), w) }
-	if err := volumes.Export(snap, w, stored); errors.Is(err, archive.ErrNoPath) {
+	if err := volumes.Export(snap, w, stored); errors.Is(err, tree.ErrNoPath) {
 		writeError(w, &api.Error{Code: api.CodeNotFound, Message: err.Error(), Hint: "Paths are relative to the top directory of the service's data."})
 	} else if err != nil {
 		n.cfg.Log.Warn("sending a snapshot as an archive failed", "snapshot", id, "err", err)

@@ -18,7 +18,7 @@ func Export(ctx context.Context, trees *tree.Reader, root tree.ID, w io.Writer) 
 }
 
 // ExportPart is Export for one file or directory, with the directories above it; "" is all. No symlink is followed. If there
-// is no such path, it writes nothing and returns ErrNoPath.
+// is no such path, it writes nothing and returns tree.ErrNoPath.
 func ExportPart(ctx context.Context, trees *tree.Reader, root tree.ID, path string, w io.Writer) error {
 	top, err := trees.Root(root, tree.Snapshot)
 	if err != nil {

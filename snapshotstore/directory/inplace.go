@@ -48,6 +48,8 @@ type place struct {
 	file  *tree.Entry // the only entry of dir that belongs to the path, if that is a single file
 	// stale has the paths of the files that differ from the snapshot, but must keep their inodes.
 	stale map[string]bool
+	// mapGroup, unless it is nil, replaces MapID for the group of an entry.
+	mapGroup func(id uint32) uint32
 }
 
 func (w *Writer) openPlace(ctx context.Context, root tree.ID, path string, opts InPlace) (_ *place, err error) {
@@ -92,6 +94,9 @@ func (p *place) withLocalIDs(e *tree.Entry) *tree.Entry {
 	}
 	local := *e
 	local.UID, local.GID, local.Xattrs = p.MapID(e.UID), p.MapID(e.GID), slices.Clone(e.Xattrs)
+	if p.mapGroup != nil {
+		local.GID = p.mapGroup(e.GID)
+	}
 	for i, x := range local.Xattrs {
 		name := xattr.Name(x.Name)
 		if mapped, err := (xattr.Set{name: x.Value}).WithIDs(func(id uint32) (uint32, error) { return p.MapID(id), nil }); err == nil { // the kernel refuses a malformed list
@@ -183,7 +188,7 @@ func (w *Writer) tryInPlace(ctx context.Context, root tree.ID, path string, opts
 		return RestoreInfo{}, err
 	}
 	x := w.writing(tree.Snapshot)
-	x.key, x.top, x.place = p.key, p.dir, p
+	x.key, x.top, x.place, x.only = p.key, p.dir, p, p.file
 	if _, err := x.fill(ctx, p.top); err != nil {
 		return RestoreInfo{}, err
 	}

@@ -46,7 +46,10 @@ type writing struct {
 	key     *tree.Key // of a snapshot
 	known   *scancache.Dir
 	next    *scancache.Writer // nil if no cache is written
-	place   *place            // nil unless the directory is a host path
+	place   *place            // nil unless the directory is a host path, or gets a Part
+	only    *tree.Entry       // unless it is nil, the only entry of the top directory to write
+	// relink, unless it is nil, returns the entry to write for a hard link.
+	relink func(*tree.Entry) (*tree.Entry, error)
 
 	trees   *tree.Reader
 	ctx     context.Context // of run
@@ -93,8 +96,8 @@ func (x *writing) fill(ctx context.Context, e *tree.Entry) (cached uint64, err e
 	defer x.cancel(nil)
 	d := &outputDir{writing: x, f: x.top, rel: ".", known: x.known, fresh: x.fresh}
 	flushed, filled := x.flushBeside(), x.startWorkers()
-	if x.place != nil && x.place.File {
-		err = d.writeOnly(x.place.file)
+	if x.only != nil {
+		err = d.writeOnly(x.only)
 	} else {
 		cached, err = d.write(e)
 	}
@@ -232,6 +235,9 @@ func (d *outputDir) list() error {
 func (d *outputDir) fill(e *tree.Entry) error {
 	var some []*output
 	for sub, err := range d.trees.Entries(d.ctx, e, d.version) {
+		if err == nil && sub.Kind == tree.HardLink && d.relink != nil {
+			sub, err = d.relink(sub)
+		}
 		if err != nil {
 			return err
 		}

@@ -95,6 +95,9 @@ func (o Owners) StoredInACL(id, top uint32) (uint32, error) {
 	return ImportedIDs{}.StoredInACL(id)
 }
 
+// IsContainerID reports whether an ID on disk stands for an ID inside containers, whichever service mounts the volume.
+func IsContainerID(id uint32) bool { return id/IDs == DiskBase/IDs }
+
 func idInsideContainer(id int) int {
 	if id >= DiskBase && id-DiskBase < IDs {
 		return id - DiskBase

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -100,6 +101,26 @@ func (e *Entry) setMarks(facts map[string]string) error {
 		return err
 	}
 	return e.mark(facts[factOf(MarkPrefix, e.Path)])
+}
+
+// FactsBelow returns the facts with which SetMarks gives a path and the files below it their attributes, in the directory above that path. It leaves
+// out the marks of chattr, which would keep the files from being renamed.
+func FactsBelow(facts map[string]string, path string, withCapabilities bool) map[string]string {
+	below := map[string]string{}
+	for name, value := range facts {
+		for _, prefix := range []string{attributesPrefix, MarkPrefix} {
+			rest, isBelow := strings.CutPrefix(name, prefix+path)
+			if !isBelow || rest != "" && rest[0] != '/' {
+				continue
+			}
+			if moved := prefix + filepath.Base(path) + rest; prefix == attributesPrefix {
+				below[moved] = value
+			} else if _, rights, has := strings.Cut(value, " "); has && withCapabilities {
+				below[moved] = " " + rights
+			}
+		}
+	}
+	return below
 }
 
 func (e *Entry) mark(mark string) error {

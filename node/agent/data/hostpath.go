@@ -149,8 +149,8 @@ func (d *Store) checkHostPathRestore(ctx context.Context, t Target, snap state.S
 	if hostpath.Identity(t.Instance.StateDir).IsOnOtherDisk(r.path) && !t.Stage.InPlace() && hostpath.HasFiles(ctx, r.path) {
 		return r, PlaceError{fmt.Errorf("%s is on another disk than before, and a restore would delete that disk's files, which are in no snapshot: first run isonomia snapshot --new-disk %[1]s", t.Instance.HostPath)}
 	}
-	if isForeign && t.HostPath.Unprivileged && belongsToRoot(r.path) && !t.Stage.InPlace() {
-		return r, PlaceError{fmt.Errorf("only root can write to %s, and this snapshot was not taken there: let containers write to it, or let them act as its owners with isonomia node allow --allow-owners %[1]s", r.path)}
+	if err := t.checkMayWriteHostPath(r.path, r.facts); err != nil {
+		return r, err
 	}
 	r.changes, err = d.cfg.Objects.CompareState(ctx, root, r.path, r.how)
 	if err == nil && disk.Same(r.path, string(t.Stage)) {
@@ -163,6 +163,14 @@ func (d *Store) checkHostPathRestore(ctx context.Context, t Target, snap state.S
 		return r, PlaceError{err}
 	}
 	return r, err
+}
+
+// checkMayWriteHostPath refuses a snapshot from elsewhere for a path in which no container can write.
+func (t Target) checkMayWriteHostPath(path string, facts map[string]string) error {
+	if facts[factPath] != t.Instance.HostPath && t.HostPath.Unprivileged && belongsToRoot(path) && !t.Stage.InPlace() {
+		return PlaceError{fmt.Errorf("only root can write to %s, and this snapshot was not taken there: let containers write to it, or let them act as its owners with isonomia node allow --allow-owners %[1]s", path)}
+	}
+	return nil
 }
 
 // belongsToRoot reports whether no other user can replace what is in a path. A snapshot that a deployer has made up would do that.

@@ -82,23 +82,33 @@ func (r *Recoverer) reassignSnapshot(ctx context.Context, s *state.State, snap s
 	return out, err
 }
 
-func (r *Recoverer) fetchFromBackup(ctx context.Context, s *state.State, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (snap state.Snapshot, err error) {
+// openSnapshotInBackup opens the backup that a request names, and selects the snapshot in it. The caller must close the backup.
+func (r *Recoverer) openSnapshotInBackup(ctx context.Context, s *state.State, to state.InstanceSpec, req api.CopySnapshotRequest) (src *openedBackup, snap state.Snapshot, err error) {
 	cfg, err := remoteNamed(s, req.Remote)
 	if err != nil {
-		return snap, err
+		return nil, snap, err
 	}
-	src, err := r.openBackup(ctx, s, cfg, req.FromBackup)
+	if src, err = r.openBackup(ctx, s, cfg, req.FromBackup); err != nil {
+		return nil, snap, err
+	}
+	if len(src.warnings) > 0 { // fail instead of warning, because this command shows no preview
+		err = &api.Error{Code: api.CodeConflict, Message: src.warnings[0],
+			Hint: fmt.Sprintf("The next readable backup is from %s: --from-backup %s", formatTimestamp(src.backup.Time), src.backup.ID)}
+	} else {
+		snap, err = snapshotCatalog{src.state, src.backup.Snapshots, "backup " + src.backup.ID}.chooseSnapshot(s, to, req)
+	}
+	if err != nil {
+		src.close()
+	}
+	return src, snap, err
+}
+
+func (r *Recoverer) fetchFromBackup(ctx context.Context, s *state.State, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (state.Snapshot, error) {
+	src, snap, err := r.openSnapshotInBackup(ctx, s, to, req)
 	if err != nil {
 		return snap, err
 	}
 	defer src.close()
-	if len(src.warnings) > 0 { // fail instead of warning, because this command shows no preview
-		return snap, &api.Error{Code: api.CodeConflict, Message: src.warnings[0],
-			Hint: fmt.Sprintf("The next readable backup is from %s: --from-backup %s", formatTimestamp(src.backup.Time), src.backup.ID)}
-	}
-	if snap, err = (snapshotCatalog{src.state, src.backup.Snapshots, "backup " + src.backup.ID}).chooseSnapshot(s, to, req); err != nil {
-		return snap, err
-	}
 	component := snap.CustodyKey()
 	snap.Why = ", from backup " + src.backup.ID + snap.Why
 	if req.Generation == 0 {
@@ -165,13 +175,18 @@ func (r *Recoverer) downloadSnapshot(ctx context.Context, src *openedBackup, sna
 
 // reencryptTree copies a file tree into a store under another key, and returns its new id.
 func reencryptTree(ctx context.Context, from, to *snapshotstore.Store, tree string, opts snapshotstore.ImportOptions) (string, error) {
+	return importExport(ctx, to, tree, opts, func(root snapshotstore.ID, w io.Writer) error { return from.ExportTar(ctx, root, w) })
+}
+
+// importExport stores the tar archive that export writes of a tree, and returns the new tree's id.
+func importExport(ctx context.Context, to *snapshotstore.Store, tree string, opts snapshotstore.ImportOptions, export func(snapshotstore.ID, io.Writer) error) (string, error) {
 	root, err := snapshotstore.ParseID(tree)
 	if err != nil {
 		return "", err
 	}
 	r, w := io.Pipe()
 	var exporting sync.WaitGroup
-	exporting.Go(func() { w.CloseWithError(from.ExportTar(ctx, root, w)) })
+	exporting.Go(func() { w.CloseWithError(export(root, w)) })
 	opts.Limits = opts.Limits.Or(snapshotstore.Limits{Entries: math.MaxUint64, Files: math.MaxUint64, Bytes: math.MaxUint64}) // no size limits, because this tree was accepted when it was first stored
 	info, err := to.ImportTar(ctx, r, opts)
 	r.CloseWithError(err)

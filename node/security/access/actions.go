@@ -107,7 +107,7 @@ func (a subject) action(req *http.Request, rule Rule) (words string, changesNoth
 }
 
 // operationsWithDryRun are those that heed dry_run. Any other would ignore the field, and so make a change that is recorded as a dry run.
-var operationsWithDryRun = []string{"collectGarbage", "removeNode", "startEmpty", "beginRun", "recoverSite", "copyForRestore"}
+var operationsWithDryRun = []string{"collectGarbage", "removeNode", "startEmpty", "beginRun", "recoverSite", "copyForRestore", "restorePath"}
 
 // target returns the generation of a rollback, or the node of a promotion; "" if the request has none.
 func (a subject) target() string {
@@ -164,6 +164,8 @@ func (a subject) describeAsCLICommand(path string) string {
 		return "port-forward " + a.Service + when(a.Port != "", " ", a.Port) + when(path == "/v1/port-forward", ", a connection")
 	case route == api.StepSnapshot:
 		return "snapshot " + a.Service + describeSelectedDataStores(a.With)
+	case path == "/v1/restore/path":
+		return "restore " + a.Service + ":" + a.Path + from + when(a.FromSystem != "", " from system ", a.FromSystem) + when(a.FromBackup != "", " from backup ", a.FromBackup)
 	case route == api.StepRestore:
 		return "restore " + a.Service + from + describeSelectedDataStores(a.With) + when(a.TakeOver, ", by take-over") + when(a.Force, ", forced")
 	case route != api.StepDeploy:

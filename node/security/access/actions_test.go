@@ -28,6 +28,7 @@ func TestAuditOfActions(t *testing.T) {
 		`restore restore {"service": "db", "generation": 7, "take_over": true}`:              "default/db restore db from snapshot 7, by take-over",
 		`restore restore {"service": "db", "with": [{"service": "files"}], "dry_run": true}`: "default/db restore db, with files",
 		`promote promote {"service": "db", "to": "n2"}`:                                      "default/db promote a replica of db to n2",
+		`restorePath restore/path {"service": "db", "path": "a/b", "generation": 2}`:         "default/db restore db:a/b from snapshot 2",
 		`salvage snapshots/salvage {"service": "db"}`:                                        "default/db list the lost writes of db",
 		`salvage snapshots/salvage {"service": "db", "dismiss": true}`:                       "default/db dismiss the lost writes of db",
 		`salvage snapshots/salvage {"service": "db", "paths": ["a", "b"]}`:                   "default/db recover the lost writes of db: a b",
