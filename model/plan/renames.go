@@ -37,7 +37,8 @@ type Rename struct {
 // of a Compose project keeps running.
 func Renames(parse config.Parser, s *state.State, p *diff.Plan, m *config.Model, d diff.Draft, inFiles []string) (renames []Rename) {
 	leaving := leavingWithData(s, p.System, inFiles)
-	if len(leaving) == 0 {
+	added := arriving(s, p)
+	if len(leaving) == 0 || len(added) == 0 {
 		return nil
 	}
 	last, _ := query.LastModel(s, p.System)
@@ -47,9 +48,13 @@ func Renames(parse config.Parser, s *state.State, p *diff.Plan, m *config.Model,
 	}
 	planned := state.Intent{System: p.System, Source: d.Source, Packages: d.Packages}
 	c := modelComparison{before: describeModel(parse, s, lastModel, last), after: describeModel(parse, s, m, planned)}
-	for _, next := range arriving(s, p) {
+	for _, next := range added {
+		isFirstDeployment := s.LastInstances(p.System, next.Service) == nil
 		for _, old := range leaving {
-			if c.takesPlaceOf(old, next) {
+			// A deployment of only some services may have brought the new name, and dropped the old one, without deploying either.
+			record, _ := s.DataRecordOf(p.System, old.Service)
+			isPending := record.Dropped == 0 || isFirstDeployment && slices.Contains(last.Source.Declared, next.Service)
+			if isPending && c.takesPlaceOf(old, next) {
 				held := s.Custody.At(old.CustodyKey())
 				change := ImageChange{Old: old, New: next, Node: cmp.Or(held.Node, held.From, old.Node)}
 				renames = append(renames, Rename{change, old.Spec.Launch.Image && !old.Replicates})
@@ -59,14 +64,14 @@ func Renames(parse config.Parser, s *state.State, p *diff.Plan, m *config.Model,
 	return renames
 }
 
-// leavingWithData returns an instance of each service that may have data, that the last files named, and that inFiles lacks.
+// leavingWithData returns an instance of each service that may have data, and that inFiles lacks.
 func leavingWithData(s *state.State, system string, inFiles []string) (leaving []state.InstanceSpec) {
 	isNamed, last := map[string]bool{}, map[string]state.InstanceSpec{}
 	for _, name := range inFiles {
 		isNamed[name] = true
 	}
 	for service, record := range s.DataRecordsOf(system) {
-		if record.Dropped == 0 && len(record.Last) > 0 && !isNamed[service] {
+		if len(record.Last) > 0 && !isNamed[service] {
 			last[service] = record.Last[0]
 		}
 	}
@@ -83,7 +88,7 @@ func leavingWithData(s *state.State, system string, inFiles []string) (leaving [
 	})
 }
 
-// arriving returns an instance of each service that the last files did not name, and whose data the plan does not import.
+// arriving returns an instance of each service that is new or was dropped, and whose data the plan does not import.
 func arriving(s *state.State, p *diff.Plan) (added []state.InstanceSpec) {
 	seen := map[string]bool{}
 	for _, r := range p.Returns {

@@ -118,3 +118,17 @@ func TestRenames(t *testing.T) {
 		})
 	}
 }
+
+func TestRenameThatAnEarlierDeploymentLeftUndeployed(t *testing.T) {
+	t.Parallel()
+	web := modeltest.Service("web", "")
+	for declared, want := range map[string]int{"b": 1, "other": 0} {
+		p := newProject(t, state.StateVersion)
+		p.up(web + imageService("a", "state {}"))
+		p.up(web, declared)
+		changes, m, d := p.plan(web + imageService("b", "state {}"))
+		if got := plan.Renames(config.ParseKnown, p.S, &changes, m, d, d.Source.Declared); len(got) != want {
+			t.Errorf("after files with %s, the renames are %+v", declared, got)
+		}
+	}
+}

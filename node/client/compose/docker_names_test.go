@@ -2,6 +2,7 @@ package compose
 
 import (
 	"maps"
+	"slices"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -29,5 +30,13 @@ volumes:
 	}
 	if got := m.DockerVolumeNames(); !maps.Equal(got, want) || !m.AddsVolumeWithChosenName() {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestDeclaredIncludesWhatIsNotDeployed(t *testing.T) {
+	t.Parallel()
+	m := load(t, web+"  my_tool: {image: web, profiles: [tools]}\n  idle: {image: web, scale: 0}\nvolumes: {unused: }\n", nil).Translate(nil)
+	if got, want := m.Declared(), []string{"idle", "my-tool", "volume-unused", "web"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
