@@ -59,7 +59,7 @@ func Endangered(s *state.State, u Update) map[string]state.SavedData {
 		}
 		_, service, _ := state.SplitCustodyKey(component)
 		stored, isStored := s.SnapshotByID(component, held.Snapshot) // data that is only in a snapshot needs no other
-		if !isStored && replaced.Number > opened { // its instances that stay are not prepared again
+		if !isStored && replaced.Number > opened {                   // its instances that stay are not prepared again
 			stored, _ = s.SavedSnapshot(component, replaced.Saved[component])
 		}
 		isDeclared, isReached := required[component]
