@@ -26,7 +26,19 @@ const (
 	fullDiskTimeout    = "30s"           // for those whose rollback may wait for space
 )
 
-// TestRandomOperations_Long types the commands that a seed draws, while containers write records. See package randomops.
+// recordImages adds the program $1 to isolationImage, and makes randomops.Images, which differ only in a variable.
+const recordImages = isolationImage + `
+install "$1" files/bin/recordservice; tar -C files --numeric-owner -cf layer.tar .; shift
+for image; do
+  echo '{"config": {"Entrypoint": ["sh", "-ec"], "Volumes": {"/data": {}}, "Env": ["IMAGE='$image'"]}}' > config.json
+  tar -cf $image config.json manifest.json layer.tar
+done`
+
+var recordServiceOnce = sync.OnceValues(func() (string, error) {
+	return build("recordservice", "./testcluster/recordservice", false, "-ldflags=-s -w")
+})
+
+// TestRandomOperations_Long types the commands that a seed draws, while services write records. See package randomops.
 //
 //ci:core
 //soak:operations
@@ -35,14 +47,14 @@ func TestRandomOperations_Long(t *testing.T) {
 	needs(t, "/usr/*bin/runc", "/bin/busybox", "/usr/*bin/mkfs.xfs")
 	t.Parallel()
 	images, first := t.TempDir(), testkit.Seed(t)
-	makeImage(t, isolationImage, images)
+	makeImage(t, recordImages, images, append([]string{must(t, recordServiceOnce)}, randomops.Images...)...)
 	for i := range soak.Count(t, 2, 4, 100) {
 		seed := first + uint64(i)
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			soak.SkipIfLate(t)
 			site, steps := randomops.Draw(seed)
-			d := newRandomDriver(t, site, filepath.Join(images, "image.tar"))
+			d := newRandomDriver(t, site, images)
 			defer func() { t.Logf("seed %d, %+v:\n%s", seed, site, strings.Join(d.typed, "\n")) }()
 			for i, step := range steps {
 				if err := d.play(step); err != nil {
@@ -59,12 +71,15 @@ type randomDriver struct {
 	t       *testing.T
 	c       *Cluster
 	site    randomops.Site
-	image   string
+	images  string // a directory
+	program string // of the services, on the nodes
 	home    string // an empty directory for the command line's cache and PATH
 	model   randomops.Model
 	clients *recordClients
 
 	steps      int
+	generation uint64 // after the last step
+	index      uint64 // of the cluster's log at that time
 	dead       *Node
 	diskIsFull bool
 	lastNode   map[string]string // where each service and data set was last seen, by its internal name
@@ -73,7 +88,7 @@ type randomDriver struct {
 	said       []string // the output of the last step's commands
 }
 
-func newRandomDriver(t *testing.T, site randomops.Site, image string) *randomDriver {
+func newRandomDriver(t *testing.T, site randomops.Site, images string) *randomDriver {
 	c := New(t, site.Nodes+site.Strangers, WithOvertaking(), WithSystems(randomops.System), WithHostPaths(), WithSmallDisk(string(site.FileSystem)))
 	c.Node(0).Start()
 	succeeded(t, os.WriteFile(c.Node(0).HostPath(filepath.Join(hostPathsDir, string(randomops.Diary))), nil, 0o644))
@@ -84,17 +99,20 @@ func newRandomDriver(t *testing.T, site randomops.Site, image string) *randomDri
 	c.AwaitMembers(len(c.nodes))
 	c.AwaitVoters(wantedVoters(site.Nodes))
 	addSiteRemote(t, c.Node(0))
-	return &randomDriver{t: t, c: c, site: site, image: image, home: t.TempDir(), model: randomops.NewModel(), clients: newRecordClients(c),
-		lastNode: map[string]string{}, snapshots: map[string]bool{}}
+	if site.ShortHistory {
+		deployed(t, cli(t, c.Node(0), "cluster", "set", "generations=2"))
+	}
+	return &randomDriver{t: t, c: c, site: site, images: images, program: c.AddProgram(must(t, recordServiceOnce), "recordservice"), home: t.TempDir(),
+		model: randomops.NewModel(site), clients: newRecordClients(c), lastNode: map[string]string{}, snapshots: map[string]bool{}}
 }
 
-// play carries out one step. Containers write a record before it, and more while it lasts.
+// play carries out one step. Services write a record before it, and more until the moment at which they are read.
 func (d *randomDriver) play(step randomops.Step) (err error) {
 	d.steps++
 	d.said = nil
-	r := randomops.Report{Before: d.clients.writeOnce(d.t.Context())}
-	stopWriting := d.clients.keepWriting(d.t.Context())
-	defer stopWriting()
+	r := randomops.Report{Before: d.clients.beginStep(d.t.Context()), Killed: step.Kill != nil}
+	d.clients.keepWriting(d.t.Context())
+	defer func() { d.clients.pause() }()
 	switch {
 	case step.Fill != nil:
 		r.DiskFull = true
@@ -108,29 +126,40 @@ func (d *randomDriver) play(step randomops.Step) (err error) {
 			d.note("%s is not mounted during this step", removableDisk)
 			defer d.c.Node(0).UnmountDisk()()
 		}
-		r.Outcomes, err = d.typeCommands(step, d.model.MustSucceed(step.Commands, d.outage()))
+		r.Outcomes, err = d.typeCommands(step, !r.Killed && d.model.MustSucceed(step.Commands, d.outage()))
 	}
 	if err != nil {
 		return err
 	}
-	r.During, r.Outage = stopWriting(), d.outage()
+	r.Outage = d.outage()
 	return d.judge(r)
+}
+
+func (d *randomDriver) status() (Status, error) {
+	return d.c.Up()[0].API().Status(d.t.Context(), randomops.System, true)
 }
 
 // judge waits until the services have settled, and compares them with the model.
 func (d *randomDriver) judge(r randomops.Report) error {
 	r.Snapshotted = map[randomops.Data]randomops.Cause{}
-	return Poll(settleTimeout, func() error {
-		status, err := d.c.Up()[0].API().Status(d.t.Context(), randomops.System, true)
+	return Poll(settleTimeout, func() (err error) {
+		status, err := d.status()
 		if err != nil {
 			return err
 		}
 		if !status.Settled && d.dead == nil {
 			return fmt.Errorf("generation %d does not settle: %s", status.Generation, phases(status))
 		}
+		d.clients.pause()
+		defer func() {
+			if err != nil {
+				d.clients.keepWriting(d.t.Context())
+			}
+		}()
 		if r.Seen, err = d.clients.read(d.t.Context(), status); err != nil {
 			return err
 		}
+		r.During, r.Lasting = d.clients.written(r.Seen)
 		if err := d.noteNewSnapshots(r.Snapshotted); err != nil {
 			return err
 		}
@@ -140,9 +169,11 @@ func (d *randomDriver) judge(r randomops.Report) error {
 		case err != nil:
 			return giveUp{err}
 		}
+		d.generation, d.index = status.Generation, status.Index
 		for _, in := range status.Instances {
 			if in.Phase == phaseActive && !in.Obsolete {
-				d.lastNode[in.Service] = in.Node
+				s, _ := randomops.ServiceNamed(in.Service)
+				d.lastNode[string(s)] = in.Node
 			}
 		}
 		return nil
@@ -174,14 +205,24 @@ func (d *randomDriver) noteNewSnapshots(causes map[randomops.Data]randomops.Caus
 func (d *randomDriver) typeCommands(step randomops.Step, mustSucceed bool) (outcomes []randomops.Outcome, err error) {
 	results, took := make([]Result, len(step.Commands)), make([]time.Duration, len(step.Commands))
 	var wg sync.WaitGroup
+	var last runningCommand
 	for i, c := range step.Commands {
 		via, dir, words := d.c.Up()[(d.steps+i)%(len(d.c.Up())-d.site.Strangers)], d.checkout(c.File), d.words(c, mustSucceed)
+		ctx, kill := context.WithTimeout(d.t.Context(), randomCommandLimit)
+		ended, end := context.WithCancel(context.Background())
+		last = runningCommand{c, via, kill, ended}
 		wg.Go(func() {
+			defer end()
+			defer kill()
 			time.Sleep(time.Duration(i) * step.Delay) // the delay is part of the case, and awaits nothing
 			began := time.Now()
-			results[i] = d.run(via, dir, words...)
+			results[i] = d.runUntil(ctx, via, dir, words...)
 			took[i] = time.Since(began)
 		})
+	}
+	disturbance := d.disturb(last, step.Kill)
+	if disturbance != nil {
+		last.kill()
 	}
 	wg.Wait()
 	for i, c := range step.Commands {
@@ -192,13 +233,20 @@ func (d *randomDriver) typeCommands(step randomops.Step, mustSucceed bool) (outc
 		d.note("%s: exit %d after %.1f s", line, r.Code, took[i].Seconds())
 		d.said = append(d.said, "$ isonomia "+line+"\n"+r.Stdout+r.Stderr)
 		outcomes = append(outcomes, randomops.Outcome{Command: c, Failed: r.Code != 0})
+		flawed, isFlawed := c.Flawed()
 		switch {
-		case r.Err != nil:
+		case disturbance != nil:
+			err = disturbance
+		case r.Err != nil && (step.Kill == nil || step.Kill.Victim != randomops.TheCommand):
 			err = fmt.Errorf("%s did not end by itself: %w", line, r.Err)
 		case r.Code != 0 && mustSucceed && !d.lacksRoomToCopyAPack(c, r):
 			err = fmt.Errorf("%s failed, and had no reason to", line)
 		case r.Code == 0 && d.model.MustFail(c):
 			err = fmt.Errorf("%s succeeded without the disk", line)
+		case r.Code == 0 && isFlawed:
+			err = fmt.Errorf("%s succeeded, although %s %s", line, flawed, c.File[flawed].Flaw)
+		case isFlawed && c.File[flawed].Flaw == randomops.Migrates:
+			err = d.takeWayBack(r)
 		case r.Code != 0:
 			d.note("    %s", strings.Join(strings.Fields(tail([]byte(r.Stderr), 3)), " "))
 		}
@@ -215,7 +263,7 @@ func (d *randomDriver) lacksRoomToCopyAPack(c randomops.Command, r Result) bool 
 }
 
 func (d *randomDriver) words(c randomops.Command, mustSucceed bool) []string {
-	words := c.Words()
+	words := c.Words(d.site.Language)
 	switch {
 	case c.Verb == randomops.Drain:
 		words = append(words, d.nodeOf(c.Service).Name)
@@ -225,7 +273,7 @@ func (d *randomDriver) words(c randomops.Command, mustSucceed bool) []string {
 		words = append(words, "--timeout", fullDiskTimeout)
 	}
 	for _, set := range randomops.DataSets {
-		if set.Imported && d.steps == 1 {
+		if set.Imported && d.steps == 1 && d.site.Language == randomops.Compose {
 			words = append(words, "--import", set.Source()+"="+d.t.TempDir())
 		}
 	}
@@ -235,13 +283,15 @@ func (d *randomDriver) words(c randomops.Command, mustSucceed bool) []string {
 // checkout returns a new directory with the project.
 func (d *randomDriver) checkout(p randomops.Project) string {
 	dir := d.t.TempDir()
-	for name, content := range p.Checkout("./image.tar", d.site) {
+	for name, content := range p.Checkout(d.site, d.program) {
 		parent, file := filepath.Split(dir + "/" + name)
 		if succeeded(d.t, os.MkdirAll(parent, 0o755)); file != "" {
 			succeeded(d.t, os.WriteFile(parent+file, []byte(content), 0o644))
 		}
 	}
-	succeeded(d.t, os.Link(d.image, filepath.Join(dir, "image.tar")))
+	for _, image := range randomops.Images {
+		succeeded(d.t, os.Link(filepath.Join(d.images, image), filepath.Join(dir, image)))
+	}
 	return dir
 }
 
@@ -332,7 +382,7 @@ func (d *randomDriver) searchWorkers() {
 func (d *randomDriver) outage() (o randomops.Outage) {
 	o.NodeDead = d.dead != nil
 	for _, set := range randomops.DataSets {
-		if o.NodeDead && d.lastNode[set.Internal()] == d.dead.Name {
+		if o.NodeDead && set.Language() == d.site.Language && d.lastNode[set.Internal()] == d.dead.Name {
 			o.Stranded = append(o.Stranded, set.Name)
 		}
 	}

@@ -3,9 +3,11 @@
 package testcluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -14,54 +16,67 @@ import (
 )
 
 const (
-	recordInterval = 250 * time.Millisecond // each record starts a process, so a higher rate would leave room for fewer seeds
-	recordTimeout  = 10 * time.Second
+	recordInterval    = 100 * time.Millisecond
+	recordsPerService = 100_000 // each service has its own range of numbers, so that a failure shows runs of them
+	recordTimeout     = 10 * time.Second
 )
 
 type recordsByData = map[randomops.Data]randomops.Records
 
-// recordClients has the containers of the random operations write and read records, from outside the cluster.
+// recordClients has the services of the random operations write and read records, from outside the cluster.
 type recordClients struct {
-	c *Cluster
+	c       *Cluster
+	running []randomops.Service // at the last read
+	pause   func()              // ends what keepWriting has begun
 
-	mu           sync.Mutex
-	last         map[randomops.Service]int // the number of its last record; guarded by mu, as all below
-	address      map[randomops.Service]string
-	acknowledged recordsByData // ever
-	fresh        recordsByData // since the last call of takeFresh
+	mu        sync.Mutex
+	last      map[randomops.Service]int // how many records it was sent; guarded by mu, as all below
+	address   map[randomops.Service]string
+	confirmed map[confirmation]bool
+	fresh     map[confirmation]randomops.Process // since the step began, with the process that wrote each
+	served    map[randomops.Version]int          // how many records each version has confirmed
+}
+
+// confirmation is a service's word that a data set has a record.
+type confirmation struct {
+	data   randomops.Data
+	record int
 }
 
 func newRecordClients(c *Cluster) *recordClients {
-	return &recordClients{c: c, last: map[randomops.Service]int{}, address: map[randomops.Service]string{}, acknowledged: recordsByData{}, fresh: recordsByData{}}
+	return &recordClients{c: c, pause: func() {}, last: map[randomops.Service]int{}, address: map[randomops.Service]string{}, confirmed: map[confirmation]bool{},
+		fresh: map[confirmation]randomops.Process{}, served: map[randomops.Version]int{}}
 }
 
-// writeOnce has each running service write one record, and returns those that were acknowledged.
-func (r *recordClients) writeOnce(ctx context.Context) recordsByData {
-	for _, s := range randomops.Services {
+// beginStep has each running service write one record, and returns those that were confirmed. Nothing else may write meanwhile.
+func (r *recordClients) beginStep(ctx context.Context) recordsByData {
+	clear(r.fresh)
+	for _, s := range r.running {
 		r.write(ctx, s)
 	}
-	return r.takeFresh()
+	before, _ := r.written(nil)
+	clear(r.fresh)
+	return before
 }
 
-// keepWriting writes until stop is called, which returns the records that were acknowledged.
-func (r *recordClients) keepWriting(ctx context.Context) (stop func() recordsByData) {
+// keepWriting writes until pause is called. It also tries the services that did not run.
+func (r *recordClients) keepWriting(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	for _, s := range randomops.Services {
 		wg.Go(func() {
 			for tick := time.Tick(recordInterval); ctx.Err() == nil; {
+				r.write(ctx, s)
 				select {
 				case <-ctx.Done():
 				case <-tick:
-					r.write(ctx, s)
 				}
 			}
 		})
 	}
-	return func() recordsByData {
+	r.pause = func() {
 		cancel()
 		wg.Wait()
-		return r.takeFresh()
 	}
 }
 
@@ -69,53 +84,83 @@ func (r *recordClients) keepWriting(ctx context.Context) (stop func() recordsByD
 func (r *recordClients) write(ctx context.Context, s randomops.Service) {
 	r.mu.Lock()
 	r.last[s]++
-	number, address := r.last[s], r.address[s]
+	number := recordsPerService*slices.Index(randomops.Services, s) + r.last[s]
 	r.mu.Unlock()
-	if address == "" {
-		return
-	}
-	answer, err := r.ask(ctx, address, number)
+	answer, err := r.ask(ctx, s, "write", number)
 	if err != nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for d := range answer.Records {
-		r.acknowledged[d], r.fresh[d] = append(r.acknowledged[d], number), append(r.fresh[d], number)
+	r.served[answer.Version]++
+	for d, process := range answer.Writers {
+		r.confirmed[confirmation{d, number}], r.fresh[confirmation{d, number}] = true, process
 	}
 }
 
-func (r *recordClients) takeFresh() (fresh recordsByData) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	fresh, r.fresh = r.fresh, recordsByData{}
-	return fresh
+// written returns the records that were confirmed in this step, and those among them that the given processes wrote. Nothing may write meanwhile.
+func (r *recordClients) written(seen map[randomops.Service]randomops.Answer) (all, lasting recordsByData) {
+	all, lasting = recordsByData{}, recordsByData{}
+	writers := map[randomops.Data]randomops.Process{}
+	for _, answer := range seen {
+		maps.Copy(writers, answer.Writers)
+	}
+	for c, process := range r.fresh {
+		if all[c.data] = append(all[c.data], c.record); writers[c.data] == process {
+			lasting[c.data] = append(lasting[c.data], c.record)
+		}
+	}
+	return all, lasting
 }
 
-// read asks the services that are active on a live node. It drops records that were never acknowledged, about which
+func (r *recordClients) confirmedBy(v randomops.Version) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.served[v]
+}
+
+// follow notes the address of a service's instance.
+func (r *recordClients) follow(s randomops.Service, in Instance) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.address[s] = fmt.Sprintf("%s:%d", r.c.NodeNamed(in.Node).Address(), cmp.Or(in.Ports["records"], s.Port()))
+}
+
+// read asks the services that are active on a live node. It drops records that were never confirmed, about which
 // nothing was promised. Nothing may write meanwhile.
 func (r *recordClients) read(ctx context.Context, status Status) (map[randomops.Service]randomops.Answer, error) {
 	seen := map[randomops.Service]randomops.Answer{}
-	clear(r.address)
 	for _, in := range status.Instances {
-		s := randomops.Service(in.Service)
-		if !slices.Contains(randomops.Services, s) || in.Phase != phaseActive || !r.c.NodeNamed(in.Node).agentAlive() {
+		s, isService := randomops.ServiceNamed(in.Service)
+		if !isService || in.Phase != phaseActive || !r.c.NodeNamed(in.Node).agentAlive() {
 			continue
 		}
-		r.address[s] = fmt.Sprintf("%s:%d", r.c.NodeNamed(in.Node).Address(), s.Port())
-		answer, err := r.ask(ctx, r.address[s], randomops.OnlyRead)
+		r.follow(s, in)
+		answer, err := r.ask(ctx, s, "read", 0)
 		if err != nil {
 			return nil, fmt.Errorf("ask %s on %s: %w", s, in.Node, err)
 		}
 		for d, records := range answer.Records {
-			answer.Records[d] = slices.DeleteFunc(records, func(n int) bool { return n <= r.last[s] && !slices.Contains(r.acknowledged[d], n) })
+			answer.Records[d] = slices.DeleteFunc(records, func(n int) bool { return r.wasSent(n) && !r.confirmed[confirmation{d, n}] })
 		}
 		seen[s] = answer
 	}
+	r.running = slices.Collect(maps.Keys(seen))
 	return seen, nil
 }
 
-func (r *recordClients) ask(ctx context.Context, address string, record int) (randomops.Answer, error) {
+func (r *recordClients) wasSent(record int) bool {
+	i := record / recordsPerService
+	return i < len(randomops.Services) && record%recordsPerService <= r.last[randomops.Services[i]]
+}
+
+func (r *recordClients) ask(ctx context.Context, s randomops.Service, verb string, number int) (randomops.Answer, error) {
+	r.mu.Lock()
+	address := r.address[s]
+	r.mu.Unlock()
+	if address == "" {
+		return randomops.Answer{}, fmt.Errorf("%s has never run", s)
+	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	conn, err := r.c.network.dial(ctx, "tcp", address)
@@ -123,7 +168,7 @@ func (r *recordClients) ask(ctx context.Context, address string, record int) (ra
 		return randomops.Answer{}, err
 	}
 	context.AfterFunc(ctx, func() { conn.Close() })
-	if _, err := fmt.Fprintln(conn, record); err != nil {
+	if _, err := fmt.Fprintln(conn, verb, number); err != nil {
 		return randomops.Answer{}, err
 	}
 	text, err := io.ReadAll(conn)

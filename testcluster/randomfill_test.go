@@ -63,7 +63,7 @@ func (d *randomDriver) playFullDisk(step randomops.Step) (outcomes []randomops.O
 
 // leavesNothingDown checks that a command on the full disk has stopped only what it was meant to stop.
 func (d *randomDriver) leavesNothingDown() error {
-	status, err := d.c.Up()[0].API().Status(d.t.Context(), randomops.System, true)
+	status, err := d.status()
 	for _, in := range status.Instances {
 		runs := func(other Instance) bool { return other.Service == in.Service && other.PID != 0 }
 		if slices.Contains(randomops.Services, randomops.Service(in.Service)) && !in.Obsolete && in.StoppedBy == "" && !slices.ContainsFunc(status.Instances, runs) {
@@ -83,7 +83,7 @@ func (d *randomDriver) isNamedAsFiller(n *Node, f randomops.Fill) error {
 			name = set.Internal()
 		}
 	}
-	status, err := d.c.Up()[0].API().Status(d.t.Context(), randomops.System, true)
+	status, err := d.status()
 	if err == nil && !slices.ContainsFunc(status.Problems, func(p api.Problem) bool { return health.Code(p.Code) == health.ServiceFillsDisk && p.Service == name }) {
 		err = fmt.Errorf("status does not say that %s fills the disk: %+v", name, status.Problems)
 	}
@@ -92,7 +92,7 @@ func (d *randomDriver) isNamedAsFiller(n *Node, f randomops.Fill) error {
 
 // followStatus does what status suggests for a full disk. It returns an error for as long as a disk is full.
 func (d *randomDriver) followStatus(f randomops.Fill) (outcomes []randomops.Outcome, err error) {
-	status, err := d.c.Up()[0].API().Status(d.t.Context(), randomops.System, true)
+	status, err := d.status()
 	for _, p := range status.Problems {
 		switch health.Code(p.Code) {
 		case health.NodeSick:

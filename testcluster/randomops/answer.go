@@ -7,23 +7,21 @@ import (
 	"strings"
 )
 
-// OnlyRead is sent in place of a record's number, to write nothing.
-const OnlyRead = 0
+// Process names one run of a service's program.
+type Process string
 
-// answerScript serves one connection to a container. It reads the number of a record, and appends that to every mount. It
-// answers with the version and its files in /conf, a line with the name of each mount, and "end". For OnlyRead, each name is followed by the records.
-const answerScript = `read n; echo $VERSION $(cat /conf/version) /conf/only-*; cd /mnt; for d in *; do all=; if [ $n != 0 ]; then echo -n "$n " >> $d/records; ` +
-	`elif [ -e $d/records ]; then all=$(cat $d/records); fi; echo $d $all; done; echo end`
-
-// Answer is what a container says about itself.
+// Answer is what a service says about itself. testcluster/recordservice describes its text.
 type Answer struct {
 	Version Version
-	// Files is empty if the mounted configuration is that of the version, and otherwise says what it is.
+	Process Process
+	// Files is empty if the service's configuration files are those of the version, and otherwise says what they are.
 	Files   string
-	Records map[Data]Records // of each mount
+	Records map[Data]Records // of each of its own places
+	// Writers has, for those places and for those behind another service, the process that has written to it.
+	Writers map[Data]Process
 }
 
-// ParseAnswer reads all that a container has sent on a connection.
+// ParseAnswer reads all that a service has sent on a connection.
 func ParseAnswer(text string) (Answer, error) {
 	body, whole := strings.CutSuffix(text, "\nend\n")
 	lines := strings.Split(body, "\n")
@@ -32,14 +30,18 @@ func ParseAnswer(text string) (Answer, error) {
 	if !whole || err != nil {
 		return Answer{}, fmt.Errorf("incomplete answer %q", text)
 	}
-	a := Answer{Version: Version(version), Records: map[Data]Records{}}
-	if files != first+" /conf/only-"+first {
+	a := Answer{Version: Version(version), Records: map[Data]Records{}, Writers: map[Data]Process{}}
+	if files != first+" only-"+first {
 		a.Files = files
 	}
 	for _, line := range lines[1:] {
-		name, numbers, _ := strings.Cut(line, " ")
+		words := strings.Fields(line)
+		name, process := Data(words[1]), Process(words[2])
+		if a.Writers[name] = process; words[0] != "own" {
+			continue
+		}
 		var records Records
-		for word := range strings.FieldsSeq(numbers) {
+		for _, word := range words[3:] {
 			n, err := strconv.Atoi(word)
 			if err != nil {
 				return Answer{}, fmt.Errorf("%s has the damaged record %q", name, word)
@@ -47,7 +49,7 @@ func ParseAnswer(text string) (Answer, error) {
 			records = append(records, n)
 		}
 		slices.Sort(records)
-		a.Records[Data(name)] = records
+		a.Process, a.Records[name] = process, records
 	}
 	return a, nil
 }

@@ -5,15 +5,16 @@ import (
 	"slices"
 )
 
-// Data names a data set. Its container mounts it at /mnt/NAME.
+// Data names a data set. A container mounts it at /mnt/NAME.
 type Data string
 
-// Kind is a way in which a Compose file gives a service a place for data.
+// Kind is a way in which a project gives a service a place for data.
 type Kind struct {
-	source      string // of the mount, as a format for the data set's name; empty for an anonymous volume
+	source      string // of the mount, as a format for the data set's name; empty if it is named after its service
 	target      string // what is mounted below /mnt/NAME, if not the directory itself
 	declaration string // its entry under the file's volumes, if it needs one
 	internal    string // Isonomia's name for it, as a format
+	directory   string // where a process finds it; only HCL models have such kinds
 
 	DeletedByDown bool   // down --volumes deletes it
 	inCheckout    string // what every checkout has, as a format; a directory ends with a slash
@@ -30,7 +31,9 @@ var (
 	externalVolume   = Kind{source: "%s", declaration: "{external: true}", internal: "volume-%s", Imported: true}
 	hostDirectory    = Kind{source: "/srv/%s", internal: "path-srv-%s", IsHostPath: true}
 	hostFile         = Kind{source: "/srv/%s", target: "/records", internal: "path-srv-%s", IsHostPath: true}
-	inPhotos         = Kind{source: "/srv/photos/%s", IsHostPath: true, within: "photos"}
+	inPhotos         = Kind{source: "/srv/photos/%s", IsHostPath: true, within: photos}
+	stateDirectory   = Kind{directory: "${self.state}", DeletedByDown: true}
+	fileset          = Kind{source: "%s", internal: "%s", directory: "${dep.shelf.path}/in", DeletedByDown: true}
 )
 
 // DataSet is a place to which one service writes records.
@@ -41,7 +44,7 @@ type DataSet struct {
 	optional bool // edits add and remove it
 }
 
-// DataSets is all data of the project.
+// DataSets is all data of the project, in both languages.
 var DataSets = []DataSet{
 	{Name: "orders", Service: Web, Kind: namedVolume},
 	{Name: "files", Service: Web, Kind: projectDirectory},
@@ -51,16 +54,23 @@ var DataSets = []DataSet{
 	{Name: "scratch", Service: DB, Kind: anonymousVolume},
 	{Name: "queue", Service: Worker, Kind: namedVolume},
 	{Name: "ledger", Service: Worker, Kind: projectFile},
-	{Name: "photos", Service: Web, Kind: hostDirectory},
+	{Name: photos, Service: Web, Kind: hostDirectory},
 	{Name: "thumbs", Service: Web, Kind: inPhotos, optional: true},
 	{Name: Disk, Service: DB, Kind: hostDirectory},
 	{Name: Diary, Service: Worker, Kind: hostFile},
+	{Name: "sessions", Service: Web, Kind: stateDirectory},
+	{Name: "index", Service: DB, Kind: stateDirectory},
+	{Name: shelf, Service: DB, Kind: fileset},
+	{Name: "jobs", Service: Worker, Kind: stateDirectory},
 }
 
 // Disk is the mount point of a removable disk, and Diary is a file that the node must have from the start.
 const (
 	Disk  Data = "disk"
 	Diary Data = "diary"
+
+	photos Data = "photos"
+	shelf  Data = "shelf"
 )
 
 func dataSetNamed(name Data) DataSet {
@@ -77,7 +87,29 @@ func (d DataSet) holder() DataSet {
 
 // dataSets returns the data that the site's project can have.
 func (s Site) dataSets() []DataSet {
-	return slices.DeleteFunc(slices.Clone(DataSets), func(d DataSet) bool { return d.IsHostPath && !s.HostPaths })
+	return slices.DeleteFunc(slices.Clone(DataSets), func(d DataSet) bool {
+		return d.IsHostPath && !s.HostPaths || d.Language() != s.Language
+	})
+}
+
+func (s Site) optionalData() []DataSet {
+	return slices.DeleteFunc(s.dataSets(), func(d DataSet) bool { return !d.optional })
+}
+
+// Language is that of the projects that can have the data set.
+func (d DataSet) Language() Language {
+	if d.directory != "" {
+		return HCL
+	}
+	return Compose
+}
+
+// writers returns the services whose records reach the data set.
+func (d DataSet) writers() []Service {
+	if d.Language() == HCL && d.Service == DB {
+		return []Service{DB, Web}
+	}
+	return []Service{d.Service}
 }
 
 // Source is the data set's name in commands.
@@ -92,11 +124,11 @@ func (d DataSet) Source() string {
 func (d DataSet) IsInCheckout() bool { return d.inCheckout != "" }
 
 // mount is the data set's entry under its service's volumes.
-func (d DataSet) mount() string {
+func (d DataSet) mount(source string) string {
 	if d.source == "" {
 		return fmt.Sprintf("/mnt/%s", d.Name)
 	}
-	return fmt.Sprintf("%s:/mnt/%s%s", d.Source(), d.Name, d.target)
+	return fmt.Sprintf("%s:/mnt/%s%s", source, d.Name, d.target)
 }
 
 // Internal is the data set's name in Isonomia's JSON.

@@ -9,22 +9,25 @@ import (
 // drawnSteps is how many steps a seed has before those that end every run.
 const drawnSteps = 15
 
-// Draw returns a site and its steps. Odd seeds have three nodes, and even seeds one.
-// The first step deploys the whole project. So does one at the end, which
-// shows what has become of all data. Then a container fills its disk.
+// Draw returns a site and its steps. Odd seeds have three nodes, and even seeds one. Multiples of three have an HCL model.
+// The first step deploys the whole project. So does one at the end, which shows what has become of all data.
+// Then a container fills its disk, and last some data gets another name or place.
 func Draw(seed uint64) (Site, []Step) {
 	o := &owner{Rand: rand.New(rand.NewPCG(seed, 0)), version: 1}
-	o.site = Site{Nodes: 1 + 2*int(seed%2), Strangers: int(seed / 2 % 2), SkipsUpdateSnapshots: o.oneIn(5), HostPaths: seed%2 == 0,
-		FileSystem: []FileSystem{Ext4, XFS}[(seed+seed/2+seed/4)%2]}
+	o.drawSite(seed)
 	o.file = o.site.wholeProject(1)
 	o.add(Command{Verb: Up, File: o.file})
 	for len(o.steps) < drawnSteps {
 		first := o.command(o.verb())
 		switch {
+		case first.Verb == Up && !o.down && !o.dead && o.oneIn(3):
+			o.failAfterServing()
 		case o.mayLoseDisk(first) && o.oneIn(3):
 			o.loseDisk(first)
 		case o.mayOverlap(first) && o.oneIn(5):
 			o.overlap(first)
+		case !o.dead && first.Verb != PowerOff && !first.deploysBrokenVersion() && o.oneIn(5):
+			o.addAndKill(first)
 		default:
 			o.add(first)
 		}
@@ -36,39 +39,42 @@ func Draw(seed uint64) (Site, []Step) {
 	if o.typed(Backup) {
 		o.add(Command{Verb: RestoreFromBackup, File: o.file})
 	}
-	o.fillDisk()
-	if seed%8 == 0 {
-		o.restoreWithoutOptionalData()
+	if o.site.Language == Compose {
+		o.fillDisk()
+		if seed%8 == 0 {
+			o.restoreWithoutOptionalData()
+		}
+	}
+	if o.site.HostPaths && !o.oneIn(3) {
+		o.turnHostPathIntoVolume()
+	} else {
+		o.rename()
 	}
 	return o.site, o.steps
 }
 
-// restoreWithoutOptionalData restores a backup that also has older, undeployed data. Chance hardly ever draws that order.
-func (o *owner) restoreWithoutOptionalData() {
-	file := o.file
-	for _, d := range o.site.dataSets() {
-		if d.optional {
-			file = file.with(d.Service, Definition{file[d.Service].Version, toggled(file[d.Service].Mounts, d.Name)})
-		}
-	}
-	o.add(Command{Verb: Backup, File: o.file})
-	for _, v := range []Verb{Up, Backup, RestoreFromBackup} {
-		o.add(Command{Verb: v, File: file})
+func (o *owner) drawSite(seed uint64) {
+	o.site = Site{Nodes: 1 + 2*int(seed%2), SkipsUpdateSnapshots: o.oneIn(5), ShortHistory: o.oneIn(4), FileSystem: []FileSystem{Ext4, XFS}[(seed+seed/2+seed/4)%2]}
+	if seed%3 == 0 {
+		o.site.Language, o.site.Relation, o.site.StopsForSnapshots = HCL, pick(o, "depends_on", "connects_to"), o.site.Nodes == 1 && o.oneIn(2)
+	} else {
+		o.site.Strangers, o.site.HostPaths = int(seed/2%2), seed%2 == 0
 	}
 }
 
 // owner draws the commands. It does not learn their results, so that a seed always gives the same commands.
 type owner struct {
 	*rand.Rand
-	site    Site
-	steps   []Step
-	file    Project
-	version Version // the highest so far
-	last    Verb
-	updates int     // about so many deployments can be rolled back
-	down    bool    // the project has probably been taken down
-	dead    bool    // a node is switched off
-	spared  Service // does not run on that node
+	site     Site
+	steps    []Step
+	file     Project
+	version  Version // the highest so far
+	last     Verb
+	updates  int     // about so many deployments can be rolled back
+	down     bool    // the project has probably been taken down
+	runsFile bool    // all services of the file run as it defines them
+	dead     bool    // a node is switched off
+	spared   Service // does not run on that node
 }
 
 // A habit says how likely a verb is: while all is well, after down, and with a dead node.
@@ -91,6 +97,7 @@ var habits = []habit{
 	{Backup, 4, 6, 1, nil},
 	{Restore, 3, 0, 0, nil},
 	{RestoreFromBackup, 3, 0, 0, []Verb{Backup}},
+	{GC, 2, 4, 1, []Verb{Down}},
 	{TakeOver, 0, 0, 3, nil},
 	{PowerOff, 3, 0, 0, []Verb{Snapshot, Backup}},
 	{PowerOn, 0, 0, 5, nil},
@@ -152,14 +159,13 @@ func (o *owner) editAndUp() Command {
 	switch edit := o.IntN(10); {
 	case edit < 1 || o.down && edit < 5: // no edit
 		return c
-	case edit < 2 && o.last == Up && !o.dead:
-		c.File = o.file.with(s, Definition{broken, o.file[s].Mounts})
-	case edit < 6:
-		c.File = o.file.with(s, Definition{o.nextVersion(), o.file[s].Mounts})
+	case edit < 2 && o.last == Up && !o.dead && !o.down:
+		c.File = o.file.withVersion(s, broken)
+	case edit < 6, edit < 9 && o.site.Language == HCL:
+		c.File = o.file.withVersion(s, o.nextVersion())
 	case edit < 9:
-		d := pick(o, slices.DeleteFunc(o.site.dataSets(), func(d DataSet) bool { return !d.optional })...)
-		s = d.Service
-		c.File = o.file.with(s, Definition{o.file[s].Version, toggled(o.file[s].Mounts, d.Name)})
+		d := pick(o, o.site.optionalData()...)
+		s, c.File = d.Service, o.file.withToggled(d)
 	case o.file.has(Worker):
 		c.File, c.RemoveOrphans = o.file.without(Worker), !o.oneIn(3)
 		return c
@@ -167,17 +173,10 @@ func (o *owner) editAndUp() Command {
 		s = Worker
 		c.File = o.file.with(s, o.site.wholeProject(o.nextVersion())[s])
 	}
-	if !o.down && (o.oneIn(3) || o.dead && s == o.spared) {
+	if o.site.Language == Compose && !o.down && (o.oneIn(3) || o.dead && s == o.spared) {
 		c.Service = s
 	}
 	return c
-}
-
-func toggled(mounts []Data, d Data) []Data {
-	if i := slices.Index(mounts, d); i >= 0 {
-		return slices.Delete(slices.Clone(mounts), i, i+1)
-	}
-	return slices.Sorted(slices.Values(append(slices.Clone(mounts), d)))
 }
 
 // mayLoseDisk reports whether a command restarts no container, which would then write to the empty mount point.
@@ -206,9 +205,9 @@ func (o *owner) mayOverlap(c Command) bool {
 // overlap adds a step in which a colleague types a second command. The colleague's checkout lacks the first command's edit.
 func (o *owner) overlap(first Command) {
 	second := o.command(o.verb())
-	if first.Verb == Up && o.oneIn(2) { // each deploys their own service
-		first = Command{Verb: Up, Service: Web, File: o.file.with(Web, Definition{o.nextVersion(), first.File[Web].Mounts})}
-		second = Command{Verb: Up, Service: DB, File: o.file.with(DB, Definition{o.nextVersion(), o.file[DB].Mounts})}
+	if first.Verb == Up && o.site.Language == Compose && o.oneIn(2) { // each deploys their own service
+		first = Command{Verb: Up, Service: Web, File: o.file.with(Web, Definition{Version: o.nextVersion(), Mounts: first.File[Web].Mounts})}
+		second = Command{Verb: Up, Service: DB, File: o.file.withVersion(DB, o.nextVersion())}
 	}
 	if !o.mayOverlap(second) || first.Verb == Drain && second.Verb == Drain { // two drains leave too few nodes
 		o.add(first)
@@ -216,11 +215,25 @@ func (o *owner) overlap(first Command) {
 	}
 	o.add(first, second)
 	o.steps[len(o.steps)-1].Delay = pick[time.Duration](o, 0, 0, 50, 200, 500) * time.Millisecond
+	o.down = o.down || first.Verb == Down || first.Verb == DownVolumes // it may have been the later one
+}
+
+func (o *owner) addAndKill(c Command) {
+	wasDown := o.down
+	o.add(c)
+	o.steps[len(o.steps)-1].Kill = &Kill{pick(o, TheCommand, TheCommand, ItsAgent, AgentOfData), pick[uint64](o, 1, 1, 2, 3, 5, 8, 13)}
+	o.down, o.runsFile = o.down || wasDown, o.runsFile && c.deploysBrokenVersion()
 }
 
 func (o *owner) add(commands ...Command) {
 	o.steps = append(o.steps, Step{Commands: commands})
-	for _, c := range commands {
+	for i, c := range commands {
+		if o.site.Language == HCL && c.Verb.ReadsFile() { // a model leaves no service behind
+			commands[i].RemoveOrphans = true
+		}
+		if c.Verb.Deploys() && !c.deploysBrokenVersion() || c.Verb == PowerOff {
+			o.runsFile = len(commands) == 1 && !o.dead && (c.Verb == Up && c.Service == "" || o.runsFile && (c.Verb == Up || c.Verb == Restart))
+		}
 		switch o.last = c.Verb; c.Verb {
 		case Up:
 			if !c.deploysBrokenVersion() && (o.down || len(o.file.differences(c.File)) > 0) {

@@ -8,6 +8,7 @@ import (
 // step is a Report in its place in the run.
 type step struct {
 	Report
+	language       Language
 	number         stepNumber
 	newestSnapshot map[Data]stepNumber // of those that a restore in this step can use
 	overtakes      bool                // an earlier deployment may still be waiting for the dead node
@@ -34,7 +35,7 @@ func (s step) finish(d DataSet, h history) history {
 	if h.replaced != s.number {
 		h.now = h.now.plus(s.During[d.Name], nil)
 	} else if h.exists {
-		h.now = h.now.plus(nil, s.During[d.Name])
+		h.now = h.now.plus(s.Lasting[d.Name], s.During[d.Name])
 	}
 	return h
 }
@@ -49,26 +50,79 @@ func (s step) inOrder(w world, outcomes ...Outcome) (all []world) {
 	return all
 }
 
-// effect returns the worlds after one command. A command that has failed changes no record. It changes what is deployed only if
-// another command, a dead node or a full disk has interrupted it. A service that a failed up has started may keep running.
+// effect returns the worlds after one command. A command that has failed changes no record, unless a process was killed. It changes what is
+// deployed only if that, another command, a dead node or a full disk has interrupted it.
 func (s step) effect(w world, o Outcome) []world {
+	done := w.changeData(func(d DataSet, h history) history { return s.changeRecords(w, o.Command, d, h) })
 	switch {
 	case !o.Failed:
-		return s.changeServices(w.changeData(func(d DataSet, h history) history { return s.changeRecords(w, o.Command, d, h) }), o.Command)
+		return s.changeServices(done, o.Command)
+	case o.deploysBrokenVersion():
+		return s.undoUpdate(w, o.Command)
+	case s.Killed && o.Verb == RollbackWithState: // versions and data go back together
+		return append([]world{w}, s.changeServices(done, o.Command)...)
+	case s.Killed:
+		return slices.Concat([]world{w}, s.changeServices(w, o.Command), s.changeServices(s.partly(w, done), o.Command))
 	case s.NodeDead || s.DiskFull || len(s.Outcomes) > 1:
 		return append([]world{w}, s.changeServices(w, o.Command)...)
 	case o.Verb == Up:
-		w = w.clone()
-		if o.deploysBrokenVersion() { // it has run, and was rolled back
-			w.updates = append(w.updates, s.number)
-		}
-		for service := range w.deployed {
-			if w.runs[service] == no && o.names(service) {
-				w.runs[service] = perhaps
-			}
-		}
+		return []world{w.mayHaveStarted(o.Command)}
 	}
 	return []world{w}
+}
+
+// partly returns a world in which each data set is as before a command, or as after it. No new copy is promised.
+func (s step) partly(before, after world) world {
+	return after.changeData(func(d DataSet, h history) history {
+		old := before.data[d.Name]
+		if h.snapshot, h.backup = old.snapshot, old.backup; h.replaced == s.number {
+			h = s.replace(d, h, slices.Concat(h.now, old.now.plus(s.During[d.Name], nil)), false)
+		}
+		return h
+	})
+}
+
+// mayHaveStarted allows that a service which a failed up has started keeps running.
+func (w world) mayHaveStarted(c Command) world {
+	w = w.clone()
+	for service := range w.deployed {
+		if w.runs[service] == no && c.names(service) {
+			w.runs[service] = perhaps
+		}
+	}
+	return w
+}
+
+// undoUpdate returns the worlds after an update that has run, and was rolled back. That keeps all records, unless the owner had to
+// type rollback --with-state. The earlier version of a service may keep a place for data that the update has added.
+func (s step) undoUpdate(w world, c Command) []world {
+	w = w.mayHaveStarted(c)
+	w.updates = append(w.updates, s.number)
+	flawed, _ := c.Flawed()
+	if c.File[flawed].Flaw == Migrates {
+		return []world{w.changeData(func(d DataSet, h history) history {
+			return s.replace(d, h, h.during(s.number, s.number), d.Service != flawed)
+		})}
+	}
+	all := []world{w}
+	for service, old := range w.deployed {
+		kept := old
+		kept.Mounts = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Mounts, c.File[service].Mounts))))
+		if kept.InVolume = old.InVolume || c.File[service].InVolume; c.File[flawed].Flaw != "" && !kept.equal(old) {
+			other := w
+			other.deployed = w.deployed.with(service, kept)
+			other.named = other.deployed
+			all = append(all, other.withDeployedData())
+		}
+	}
+	return all
+}
+
+func (w world) withDeployedData() world {
+	return w.changeData(func(d DataSet, h history) history {
+		h.exists = h.exists || w.deployed.mounts(d.holder())
+		return h
+	})
 }
 
 func (w world) changeData(change func(DataSet, history) history) world {
@@ -89,9 +143,12 @@ func (s step) changeRecords(w world, c Command, d DataSet, h history) history {
 		h.snapshot = s.number
 	case c.Verb == Backup && h.exists:
 		h.snapshot, h.backup = s.number, s.number
+	case c.Verb == DownVolumes && d.Language() == HCL: // a model names nothing that is not deployed
+		return s.delete(d, h, !w.deployed.mounts(d))
 	case c.Verb == DownVolumes && d.DeletedByDown && c.File.mounts(d):
-		h = s.replace(d, h, contents{{}}, false)
-		h.exists, h.deleted = false, s.number
+		return s.delete(d, h, false)
+	case c.Verb == GC && !d.IsHostPath && !w.deployed.mounts(d) && !w.named.mounts(d):
+		return s.delete(d, h, true)
 	case c.Verb == Restore && restores:
 		return s.restore(d, h, h.snapshot)
 	case c.Verb == RestoreFromBackup && restores:
@@ -107,14 +164,21 @@ func (s step) changeRecords(w world, c Command, d DataSet, h history) history {
 	return h
 }
 
-// rollBack gives the data of a service that the update changed the records of that moment. Other data may stay. Since it may belong
-// with the changed data, it may also go back to that update, or to a later one that has been rolled back since.
+func (s step) delete(d DataSet, h history, mayStay bool) history {
+	h = s.replace(d, h, contents{{}}, mayStay)
+	h.exists, h.deleted = false, s.number
+	return h
+}
+
+// rollBack gives the data that a changed service can write, also through another service, the records of the update's moment. Other data may stay.
+// Since it may belong with the changed data, it may also go back to that update, or to a later one that has been rolled back since.
 func (s step) rollBack(w world, d DataSet, h history) history {
 	target := w.earlier[len(w.earlier)-1]
 	if !target.project.mounts(d) {
 		return h
 	}
-	held, unchanged := h.during(target.until, target.until), w.deployed[d.Service].equal(target.project[d.Service])
+	held, changed := h.during(target.until, target.until), w.deployed.differences(target.project)
+	unchanged := !slices.ContainsFunc(d.writers(), func(writer Service) bool { return slices.Contains(changed, writer) })
 	for _, update := range w.updates {
 		if unchanged && update > target.until {
 			held = append(held, h.during(update, update)...)
@@ -144,7 +208,9 @@ func (s step) replace(d DataSet, h history, with contents, mayStay bool) history
 // changeServices returns what can be deployed and running after a command.
 func (s step) changeServices(before world, c Command) (all []world) {
 	w := before.clone()
-	w.deployed = before.target(c)
+	if w.deployed = before.target(c); c.Verb == Up || before.rollsBack(c) {
+		w.named = w.deployed
+	}
 	for _, service := range Services {
 		switch {
 		case !w.deployed.has(service):
@@ -153,14 +219,13 @@ func (s step) changeServices(before world, c Command) (all []world) {
 			w.runs[service] = yes
 		case c.Verb == Stop && c.names(service):
 			w.runs[service] = no
+		case s.language == HCL && (c.Verb == Stop && c.Service == DB && service == Web || c.Verb == Restart && c.Service == Web && service == DB):
+			w.runs[service] = perhaps // a process stops and starts with what it depends on
 		case before.rollsBack(c) && before.earlier[len(before.earlier)-1].runs[service] != w.runs[service]:
 			w.runs[service] = perhaps
 		}
 	}
-	w = w.changeData(func(d DataSet, h history) history {
-		h.exists = h.exists || w.deployed.mounts(d.holder())
-		return h
-	})
+	w = w.withDeployedData()
 	if len(w.deployed.differences(before.deployed)) > 0 {
 		w.updates = append(w.updates, s.number)
 	}
@@ -210,17 +275,27 @@ func (w world) allows(c Command, o Outage) bool {
 	case Up:
 		isShared := func(s Service) bool { return w.deployed.has(s) && c.File.has(s) }
 		replacesAll := c.RemoveOrphans && len(w.deployed) > 0 && !slices.ContainsFunc(Services, isShared) // that needs --replace
-		return !c.deploysBrokenVersion() && !replacesAll
+		return !c.deploysBrokenVersion() && !replacesAll && !w.mayAbandonData(c)
 	case Restart, Stop:
 		return c.Service == "" || w.deployed.has(c.Service)
-	case Rollback:
-		return len(w.target(c)) > 0 && w.rollsBack(c)
+	case Rollback, RollbackWithState:
+		return len(w.target(c)) > 0 && w.rollsBack(c) && !w.mayAbandonData(c)
 	case Snapshot:
 		return len(w.deployed) > 0
 	case Restore, RestoreFromBackup:
 		return w.canRestore(c)
 	}
-	return c.Verb != RollbackWithState && c.Verb != TakeOver
+	return c.Verb != TakeOver
+}
+
+// mayAbandonData reports whether a command without --abandon-volumes would have a service look for its data elsewhere.
+func (w world) mayAbandonData(c Command) bool {
+	target := w.target(c)
+	return c.KeepsData && slices.ContainsFunc(DataSets, func(d DataSet) bool {
+		from, to := w.deployed[d.Service], target[d.Service]
+		followsName := d.source == "" && from.Renamed != to.Renamed
+		return w.deployed.mounts(d) && (followsName || from.DataRenamed != to.DataRenamed || from.InVolume && !to.InVolume)
+	})
 }
 
 // avoids reports whether a command needs nothing of the dead node.

@@ -1,7 +1,6 @@
 package randomops
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
@@ -33,24 +32,59 @@ type Version int
 // broken is a version whose container exits at once.
 const broken Version = -1
 
-// Definition is a service's entry in a Compose file.
+// Flaw says how the update to a version fails after that version has confirmed records.
+type Flaw string
+
+// The test watches for the records, and then causes the failure.
+const (
+	Crashes   Flaw = "crashes"
+	IsAborted Flaw = "is aborted"
+	// Migrates crashes too, and leaves data on which no other version starts. The test then types the command that status names.
+	Migrates Flaw = "migrates"
+)
+
+// Definition is a service's entry in the project's file.
 type Definition struct {
 	Version Version
 	Mounts  []Data // sorted
+	Flaw    Flaw
+	Place
 }
 
-func (d Definition) equal(other Definition) bool {
+// Place has the settings that decide where a service's data is looked for. None of them may change which records the service has.
+type Place struct {
+	Renamed     bool // the service has another name
+	DataRenamed bool // so have its named volumes, or its fileset
+	InVolume    bool // its host path is a volume
+}
+
+// renamed ends a new name.
+const renamed = "-new"
+
+// ServiceNamed returns the service that has a name now, and false for any other part of the project.
+func ServiceNamed(name string) (Service, bool) {
+	s := Service(strings.TrimSuffix(name, renamed))
+	return s, slices.Contains(Services, s)
+}
+
+func (d Definition) equal(other Definition) bool { return d.looksLike(other) && d.Place == other.Place }
+
+// looksLike compares what a service's answer shows.
+func (d Definition) looksLike(other Definition) bool {
 	return d.Version == other.Version && slices.Equal(d.Mounts, other.Mounts)
 }
 
-// Project is a Compose file, or what is deployed. Its methods return changed copies.
+// image changes in about every second update.
+func (d Definition) image() string { return Images[d.Version&1] }
+
+// Project is the project's file, or what is deployed. Its methods return changed copies.
 type Project map[Service]Definition
 
 // wholeProject has all services with all their data.
 func (s Site) wholeProject(v Version) Project {
 	p := Project{}
 	for _, d := range s.dataSets() {
-		p[d.Service] = Definition{v, slices.Sorted(slices.Values(append(p[d.Service].Mounts, d.Name)))}
+		p[d.Service] = Definition{Version: v, Mounts: toggled(p[d.Service].Mounts, d.Name)}
 	}
 	return p
 }
@@ -60,6 +94,28 @@ func (p Project) with(s Service, d Definition) Project {
 	maps.Copy(changed, p)
 	changed[s] = d
 	return changed
+}
+
+func (p Project) edited(s Service, edit func(*Definition)) Project {
+	d := p[s]
+	edit(&d)
+	return p.with(s, d)
+}
+
+func (p Project) withVersion(s Service, v Version) Project {
+	return p.edited(s, func(d *Definition) { d.Version = v })
+}
+
+// withToggled adds or removes a mount.
+func (p Project) withToggled(data DataSet) Project {
+	return p.edited(data.Service, func(d *Definition) { d.Mounts = toggled(d.Mounts, data.Name) })
+}
+
+func toggled(mounts []Data, d Data) []Data {
+	if i := slices.Index(mounts, d); i >= 0 {
+		return slices.Delete(slices.Clone(mounts), i, i+1)
+	}
+	return slices.Sorted(slices.Values(append(slices.Clone(mounts), d)))
 }
 
 func (p Project) without(s Service) Project {
@@ -72,6 +128,20 @@ func (p Project) has(s Service) bool { return p[s].Version != 0 }
 
 func (p Project) mounts(d DataSet) bool { return slices.Contains(p[d.Service].Mounts, d.Name) }
 
+func (p Project) nameOf(s Service) string {
+	if p[s].Renamed {
+		return string(s) + renamed
+	}
+	return string(s)
+}
+
+func (p Project) sourceOf(d DataSet) string {
+	if p[d.Service].DataRenamed && (d.Kind == namedVolume || d.Kind == fileset) {
+		return d.Source() + renamed
+	}
+	return d.Source()
+}
+
 // differences returns the services that only one project has, or that the two define differently.
 func (p Project) differences(other Project) []Service {
 	return slices.DeleteFunc(slices.Clone(Services), func(s Service) bool { return p[s].equal(other[s]) })
@@ -80,73 +150,14 @@ func (p Project) differences(other Project) []Service {
 func (p Project) String() string {
 	var parts []string
 	for _, s := range Services {
-		if p.has(s) {
-			parts = append(parts, fmt.Sprintf("%s v%d %v", s, p[s].Version, p[s].Mounts))
-		}
-	}
-	return strings.Join(parts, ", ")
-}
-
-// Checkout returns the project's files by their paths. A path that ends with a slash is an empty directory.
-// Each version of a service has other files in a directory that no container writes to, so that an update edits one file and deletes another.
-func (p Project) Checkout(image string, site Site) map[string]string {
-	files := map[string]string{"compose.yaml": p.compose(image, site)}
-	for _, d := range DataSets {
-		if d.inCheckout != "" {
-			files[fmt.Sprintf(d.inCheckout, d.Name)] = ""
-		}
-	}
-	for s, d := range p {
-		files[fmt.Sprintf("conf-%s/version", s)] = fmt.Sprint(d.Version)
-		files[fmt.Sprintf("conf-%s/only-%d", s, d.Version)] = s.Values()[2]
-		files[fmt.Sprintf("%s.env", s)] = "PLAIN=" + s.Values()[1]
-	}
-	return files
-}
-
-// Values returns texts that only the service and managers may know: one in the Compose file, one in an env file, and one in a mounted file.
-func (s Service) Values() []string {
-	incompressible := sha256.Sum256([]byte(s)) // so that it can be found in a package
-	return []string{"k3xq7-yaml-of-" + string(s), "w8rz2-env-of-" + string(s), string(incompressible[:])}
-}
-
-// compose returns the file. Its image needs busybox and the entry point sh -ec, and may declare the volume /data.
-func (p Project) compose(image string, site Site) string {
-	var services, volumes strings.Builder
-	for _, s := range Services {
 		if !p.has(s) {
 			continue
 		}
-		mounts := []string{fmt.Sprintf("'./conf-%s:/conf'", s)}
-		for _, d := range DataSets {
-			if d.Service != s || !p.mounts(d) {
-				continue
-			}
-			mounts = append(mounts, "'"+d.mount()+"'")
-			if d.declaration != "" {
-				fmt.Fprintf(&volumes, "  %s: %s\n", d.Name, d.declaration)
-			}
+		part := strings.TrimSpace(fmt.Sprintf("%s v%d %v %s", s, p[s].Version, p[s].Mounts, p[s].Flaw))
+		if p[s].Place != (Place{}) {
+			part += fmt.Sprintf(" %+v", p[s].Place)
 		}
-		fmt.Fprintf(&services, "  %s:\n    <<: *common\n    environment: {VERSION: '%d', ANSWER: *answer, OWN: %s}\n    env_file: %[1]s.env\n    ports: ['%[4]d:80']\n    volumes: [%s]\n",
-			s, p[s].Version, s.Values()[0], s.Port(), strings.Join(mounts, ", "))
-		if s == DB && site.Nodes > 1 {
-			services.WriteString("    x-isonomia: {placement: {apart_from: [web]}}\n")
-		}
+		parts = append(parts, part)
 	}
-	settings := "{}"
-	if site.SkipsUpdateSnapshots {
-		settings = "{backups: {at_upgrade: false}}"
-	}
-	return fmt.Sprintf(`name: %s
-x-isonomia: %s
-x-answer: &answer '%s'
-x-common: &common
-  image: %s
-  command: ['[ $$VERSION != %d ]; exec busybox nc -ll -p 80 -e /bin/sh -ec "$$ANSWER"']
-  stop_signal: SIGKILL
-  tmpfs: /data
-  deploy: {update_config: {monitor: 200ms}}
-services:
-%svolumes:
-%s`, System, settings, strings.ReplaceAll(answerScript, "$", "$$"), image, broken, &services, &volumes)
+	return strings.Join(parts, ", ")
 }
