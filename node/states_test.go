@@ -116,10 +116,15 @@ func TestRestoreOfOnePath(t *testing.T) {
 	write := func(name, text string) { testkit.Check(t, os.WriteFile(filepath.Join(in, name), []byte(text), 0o640)) }
 	write("letter", "saved")
 	write("app.db", fmt.Sprintf("%-512s", "SQLite format 3\x00"))
+	write("same.db", fmt.Sprintf("%-512s", "SQLite format 3\x00"))
+	write("log", "saved")
 	n.ask("POST /v1/recovery-key/confirm", `{"recovery_key": %q}`, n.field("text", n.ask("POST /v1/recovery-key", "")))
 	n.ask("POST /v1/backup/remotes", `{"name": "disk", "url": %q}`, "file://"+t.TempDir())
 	n.ask("POST /v1/backup/run", `{}`)
 	write("app.db", "overwritten")
+	open, err := os.Create(filepath.Join(in, "log"))
+	testkit.Check(t, err)
+	defer open.Close()
 	before := n.fsm.State()
 	for _, backup := range []string{"", "latest"} {
 		write("letter", "newer")
@@ -132,6 +137,8 @@ func TestRestoreOfOnePath(t *testing.T) {
 			{"papers", "in/absent", true, "has no file or directory", "newer"},
 			{"papers", "../in/letter", true, "not a path within", "newer"},
 			{"papers", "in", true, "SQLite database", "newer"},
+			{"papers", "in/same.db", true, "SQLite database", "newer"},
+			{"papers", "in/log", true, "what it writes next would be lost", "newer"},
 			{"db", "database.sqlite", true, "files of a database", "newer"},
 			{"papers", "in/letter", true, "", "saved"},
 			{"papers", "in/letter", false, "", "saved"},

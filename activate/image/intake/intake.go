@@ -200,3 +200,9 @@ func copyArchive(w io.Writer, name string) error {
 	}
 	return err
 }
+
+// Writers returns a function that names a program which has a file open for writing now, or returns "".
+func Writers() func(file os.FileInfo) string {
+	writers := openForWriting()
+	return func(file os.FileInfo) string { return writers[inodeOf(file).file] }
+}

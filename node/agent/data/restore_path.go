@@ -4,8 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 
+	"github.com/isonomia-mesh/isonomia/activate/image/intake"
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/model/budget"
@@ -70,7 +75,7 @@ func (d *Store) RestorePath(ctx context.Context, s *state.State, t Target, snap 
 		return out, err
 	}
 	defer part.Close()
-	if out, err = checkPart(ctx, from, part, live.Dir); err != nil || opts.DryRun {
+	if out, err = checkPart(ctx, from, part, live.Dir, opts.Path); err != nil || opts.DryRun {
 		return out, err
 	}
 	if out.Replaced > 0 && !opts.Replace {
@@ -107,11 +112,12 @@ func (d *Store) openPartial(ctx context.Context, s *state.State, stage Stage, sn
 	return from, facts, err
 }
 
-// checkPart counts a part's changes, and refuses them if they do not fit or would damage an SQLite database. A whole directory that is missing may
-// have databases, because they come with their journals.
-func checkPart(ctx context.Context, from *snapshotstore.Partial, part *directory.Part, dir string) (out api.RestoredPath, _ error) {
+// checkPart counts a part's changes, and refuses them if they do not fit, would damage an SQLite database, or would replace a file that a program goes
+// on writing to. A whole directory that is missing may have databases, because they come with their journals.
+func checkPart(ctx context.Context, from *snapshotstore.Partial, part *directory.Part, dir, asked string) (out api.RestoredPath, _ error) {
 	const sqliteHeader, smallestPage, examples = "SQLite format 3\x00", 512, 10
-	for _, c := range part.Changes {
+	writers := sync.OnceValue(intake.Writers)
+	for _, c := range slices.Concat(part.Changes, []directory.PartChange{{Path: asked}}) { // a database's own file may be equal while its journal differs
 		database := c.Path
 		for _, suffix := range journalSuffixes {
 			database = strings.TrimSuffix(database, suffix)
@@ -121,6 +127,10 @@ func checkPart(ctx context.Context, from *snapshotstore.Partial, part *directory
 		} else if isDatabase {
 			return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: %q belongs to an SQLite database, which a restore of single files would damage", c.Path),
 				Hint: "Restore all data by leaving out --path, or get a copy of the database with isonomia snapshots resolve."}
+		}
+		if file, err := os.Lstat(filepath.Join(dir, c.Path)); err == nil && c.Replaces && writers()(file) != "" {
+			return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: %s has %q open, and what it writes next would be lost", writers()(file), c.Path),
+				Hint: "Stop the service that writes to the file, restore the file, and start the service again."}
 		}
 	}
 	for _, c := range part.Changes {
