@@ -25,19 +25,25 @@ func (n *Deployer) checkNoDataLeftByRename(ctx context.Context, s *state.State, 
 	}
 	for _, r := range plan.Renames(parsed.Model, s, &u.plan, u.model, u.draft, inFiles) {
 		from, to, what := r.Old.Service, r.New.Service, "data"
+		const withSnapshot = "isonomia snapshot %[1]s, and isonomia snapshots export %[1]s -o data.tar. Then deploy with --abandon-volumes, and run " +
+			"isonomia snapshots import %[2]s data.tar, and isonomia restore %[2]s"
+		copying := fmt.Sprintf(withSnapshot, from, to)
 		if r.InVolumes {
 			old, next, found := n.volumeLeftByRename(ctx, s, &u.plan, r.ImageChange)
 			if !found {
 				continue
 			}
-			from, to, what = cmp.Or(old.Shared, from), cmp.Or(next.Shared, to), "files at "+old.At
+			if what = "files at " + old.At; old.Own != next.Own { // a snapshot has a service's own volumes in directories of their names
+				copying = fmt.Sprintf("isonomia cp -a %s:%s saved. Then deploy with --abandon-volumes, and run isonomia cp -a saved/. %s:%s", from, old.At, to, next.At)
+			} else {
+				from, to = cmp.Or(old.Shared, from), cmp.Or(next.Shared, to)
+				copying = fmt.Sprintf(withSnapshot, from, to)
+			}
 		}
 		problem := fmt.Sprintf("%[2]s seems to be %[1]s under a new name, but would start without the %[3]s of %[1]s", r.Old.Service, r.New.Service, what)
 		if !req.AbandonVolumes {
-			return &api.Error{Code: api.CodeConflict, Message: problem, Hint: fmt.Sprintf("To keep the data in use, keep the name %[1]s. "+
-				"To start without the data, add --abandon-volumes, which deletes nothing. To copy the data, first stop its writers, and run "+
-				"isonomia snapshot %[1]s, and isonomia snapshots export %[1]s -o data.tar. Then deploy with --abandon-volumes, and run "+
-				"isonomia snapshots import %[2]s data.tar, and isonomia restore %[2]s.", from, to)}
+			return &api.Error{Code: api.CodeConflict, Message: problem, Hint: fmt.Sprintf("To keep the data in use, keep the name %s. "+
+				"To start without the data, add --abandon-volumes, which deletes nothing. To copy the data, first see that nothing writes to it, and run %s.", from, copying)}
 		}
 		u.plan.Warnings = append(u.plan.Warnings, problem)
 	}
