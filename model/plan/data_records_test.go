@@ -44,6 +44,17 @@ func TestGCSparesWhatTheLastFilesName(t *testing.T) {
 	t.Parallel()
 	p := newProject(t, state.StateVersion)
 	db, web := volumeService("a")+imageService("db", mounting("a", "")+"state {}"), volumeService("b")+imageService("web", mounting("b", ""))
+	p.up(web)
+	p.commit(db + web)
+	for state.CanSettle(p.S, "default") != "" {
+		for _, r := range p.S.SystemInstances("default") {
+			p.Advance(r)
+		}
+	}
+	p.Must(state.Abort{Proposal: "abort", System: "default", By: "ann"})
+	p.Decide()
+	p.Settle()
+	p.wantCollected("after the deployment that added db was aborted", "")
 	p.up(db + web)
 	p.up("")
 	p.wantCollected("after down", "")

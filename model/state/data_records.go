@@ -162,20 +162,22 @@ func recordNames(s *State, in Intent) {
 }
 
 // recordFiles notes what the files of a system's newest intent name. The rest counts as dropped only once that intent has succeeded, because a
-// rollback may need it until then. An intent without files, as after down, drops nothing.
+// rollback may need it until then. An intent without files, as after down, drops nothing. Nor does one that deploys stored files again: after a
+// rollback, the user's files still name what the undone deployment had added.
 func recordFiles(s *State, in Intent) {
 	if s.Version < eighthRelease {
 		return
 	}
 	recordNames(s, in)
 	sys, named := s.Systems.At(in.System), namedByFiles(s, in)
+	hasUsersFiles := in.Source.Declared != nil && in.Kind == KindDeploy && !in.Restores && !in.Switchover
 	for key, record := range s.DataRecords.Prefix(in.System + "/") {
 		_, service, _ := strings.Cut(key, "/")
 		isInUse := record.Last == nil && len(s.ServiceInstances(in.System, service)) > 0
 		switch {
 		case record.Dropped != 0 && (named[service] || isInUse && in.Source.Declared == nil):
 			record.Dropped = 0
-		case record.Dropped == 0 && !named[service] && in.Source.Declared != nil && sys.Settled == in.Number:
+		case record.Dropped == 0 && !named[service] && hasUsersFiles && sys.Settled == in.Number:
 			record.Dropped = sys.Generation
 		case record.Dropped != 0 && !s.Gens.Has(SystemKey(in.System, record.Dropped)) && !leavesData(s, key, record):
 			s.DataRecords = s.DataRecords.Delete(key)
