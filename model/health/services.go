@@ -79,11 +79,11 @@ func (e *problemChecker) checkWayBack(rollback state.Intent) bool {
 		return false
 	}
 	back, _ := timelines.WayBackOf(e.s, rollback.System, rollback.Number-1)
-	if len(back.Services) > 0 {
+	if back.MayHaveDamage() {
 		e.addProblem(Problem{Code: RollbackNeedsData, System: rollback.System, Since: rollback.At, Hint: back.Command(),
 			Message: "a deployment has failed, and the earlier version does not run either: " + back.Cause()})
 	}
-	return len(back.Services) > 0
+	return back.MayHaveDamage()
 }
 
 func (e *problemChecker) checkInstance(r *state.Instance) {

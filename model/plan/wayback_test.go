@@ -115,6 +115,18 @@ func TestWayBackHasDataBehindDependencies(t *testing.T) {
 	}
 }
 
+func TestWayBackNamesDataWithoutASnapshot(t *testing.T) {
+	t.Parallel()
+	c := imageCluster(t, clientOfImage("1"))
+	deployImages(t, c, clientOfImage("2"))
+	c.Advance(c.Instance("web"))
+	c.Fail("web")
+	c.Decide()
+	if back, ok := timelines.WayBackOf(c.S, "default", 2); !ok || fmt.Sprint(back.Unsaved) != "[tables]" || back.Command() != "isonomia snapshots" {
+		t.Errorf("the way back is %+v", back)
+	}
+}
+
 func TestCheckKillsNoMigration(t *testing.T) {
 	t.Parallel()
 	c := imageCluster(t, clientOfImage("1"))

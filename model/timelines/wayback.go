@@ -1,7 +1,9 @@
 package timelines
 
 import (
+	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -15,7 +17,11 @@ type WayBack struct {
 	Generation uint64   // the generation to roll back to
 	Services   []string // services with a snapshot from before the deployment, which the automatic rollback has not restored
 	Unsaved    []string // services without one, for whose sake the rollback would be refused
+	KeptMounts bool     // the automatic rollback has left services with mounts of the failed deployment
 }
+
+// MayHaveDamage reports whether any data is still as the failed deployment has left it.
+func (b WayBack) MayHaveDamage() bool { return len(b.Services)+len(b.Unsaved) > 0 }
 
 // WayBackOf returns the rollback that restores the data after a deployment (intent) was rolled back or aborted when its programs could already run.
 func WayBackOf(s *state.State, system string, intent uint64) (back WayBack, ok bool) {
@@ -35,8 +41,8 @@ func WayBackOf(s *state.State, system string, intent uint64) (back WayBack, ok b
 		}
 	}
 	slices.Sort(back.Services)
-	back.Unsaved = lack
-	return back, len(snaps) > 0
+	back.Unsaved, back.KeptMounts = lack, !maps.EqualFunc(undoing.Source.Files, target.Source.Files, bytes.Equal)
+	return back, len(snaps)+len(lack) > 0
 }
 
 // wasMigrationUndone reports whether a failed generation migrated data away from the timeline of snap, and the data is back on that timeline.
@@ -61,7 +67,11 @@ func (b WayBack) Command() string {
 	if len(b.Unsaved) > 0 {
 		return "isonomia snapshots"
 	}
-	return fmt.Sprintf("isonomia rollback --with-state --to %d", b.Generation)
+	command := fmt.Sprintf("isonomia rollback --with-state --to %d", b.Generation)
+	if b.KeptMounts { // they have nothing from before the deployment that the earlier mounts lack
+		command += " --abandon-volumes"
+	}
+	return command
 }
 
 func (b WayBack) String() string {

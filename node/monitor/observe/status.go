@@ -120,7 +120,7 @@ func (n *Observer) WatchEvent(ctx context.Context, s *state.State, system string
 	if !ev.Done {
 		ev.AwaitedNodes = state.AwaitedNodes(s, system)
 	}
-	if back, ok := timelines.WayBackOf(s, system, number); ok && len(back.Services) > 0 {
+	if back, ok := timelines.WayBackOf(s, system, number); ok && back.MayHaveDamage() {
 		ev.WayBack = view.Prepare(s, system, back.String())
 	}
 	if ev.Done { // the caller may connect to a shared port at once, on any node
