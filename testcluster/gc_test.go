@@ -190,3 +190,33 @@ func TestGarbageOfANodeThatDies_Long(t *testing.T) {
 		}
 	}
 }
+
+// TestComposeDataOutlastsDownAndRenames_Long keeps a history of two deployments, so that only the records of the data know about it.
+func TestComposeDataOutlastsDownAndRenames_Long(t *testing.T) {
+	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	p := newComposeProject(t, real(t, 1).Node(0), "shop")
+	deployed(t, cli(t, p.node, "cluster", "set", "generations=2"))
+	service := func(name, more string) string {
+		return "  " + name + ": {image: ./image.tar, command: ['exec sleep 1d'], stop_signal: SIGKILL, healthcheck: {test: 'true', interval: 1s}, " +
+			"deploy: {update_config: {monitor: 1ms}}, " + more + "}\n"
+	}
+	const mounts, declared = "volumes: [/data, 'my_files:/files']", "volumes: {my_files: }\n"
+	deployed(t, p.up(service("db", mounts)+declared))
+	p.prints("db", "echo own > /data/note; echo shared > /files/note", "")
+	deployed(t, p.cli("down", "--yes"))
+	deployed(t, p.cli("gc", "--yes", "--keep", "0", "--strays"))
+	for i := range 5 {
+		deployed(t, p.up(service("db", mounts+", profiles: [later]")+service("web", fmt.Sprintf("environment: {N: %d}", i))+declared))
+	}
+	says(t, p.cli("gc", "--yes"), ExitDone, "data of volume my_files on n1 is kept", "data of db on n1 is kept")
+
+	web := service("web", "volumes: []")
+	says(t, p.up(service("db", "volumes: [/data]")+web), ExitFailed, "db has data in its volume at /files")
+	says(t, p.up(service("store", mounts)+web+declared), ExitFailed, "without the files at /data of db", "--abandon-volumes")
+	deployed(t, p.up(service("db", mounts)+web+declared))
+	p.prints("db", "cat /data/note /files/note; busybox rm /data/note", "own shared")
+
+	deployed(t, p.up(service("store", mounts)+web+declared)) // no file is left behind
+	p.prints("store", "cat /files/note", "shared")
+	says(t, p.cli("gc", "--yes"), ExitDone, "data of db on n1: the service is not deployed; deleted")
+}
