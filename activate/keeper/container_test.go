@@ -16,15 +16,3 @@ func TestContainerWithSecretsDumpsNoCore(t *testing.T) {
 		}
 	}
 }
-
-func TestOperationsOfThePreviousAgentAreUnderstood(t *testing.T) {
-	t.Parallel()
-	const spec = `{"id": "a", "argv": ["/bin/true"], "dir": "/", "log_dir": "/l", "log_name": "a"}`
-	for _, op := range []string{opStart, opArm} {
-		for _, suffix := range []string{"", "_in", "_nix", "_container", "_container_access"} {
-			if req, err := parseRequest([]byte(`{"op": "` + op + suffix + `", "spec": ` + spec + `}`)); err != nil || req.Op != op {
-				t.Errorf("%s%s is read as %q: %v", op, suffix, req.Op, err)
-			}
-		}
-	}
-}

@@ -29,8 +29,6 @@
 //	{"op":"hello","min":1,"max":1}        -> {"version":1,"pid":P,"boot":B}   must be the first
 //	{"op":"start","spec":{...}}           -> {"status":{...}}   the existing start if the id is known
 //	{"op":"arm","spec":{...}}             -> {"status":{...}}   starts it when a client connects to its address
-//	{"op":"start_in","spec":{...}}        -> {"status":{...}}   start and arm for a program in an image
-//	{"op":"arm_in","spec":{...}}
 //	{"op":"stop","id":I,"grace_ns":N}     -> {}                 the stop signal to the main process, after N KILL to all
 //	{"op":"pause","id":I,"grace_ns":N}    -> {}                 freezes the start for at most N; 0 resumes it
 //	{"op":"list","prefix":P}              -> {"list":[...]}     the starts whose ids begin with P
