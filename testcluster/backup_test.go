@@ -211,7 +211,7 @@ func TestBackupOutlivesItsLeader_Long(t *testing.T) {
 		at   func(*http.Request) bool
 	}{
 		{"run", func(r *http.Request) bool { return r.ContentLength > int64(len(data)) }},
-		{"prune", func(r *http.Request) bool {
+		{"prune --yes", func(r *http.Request) bool {
 			return r.Method == http.MethodPost && r.URL.Query().Has("delete") // the records go first
 		}},
 	} {
@@ -219,7 +219,7 @@ func TestBackupOutlivesItsLeader_Long(t *testing.T) {
 		tell := sync.OnceFunc(func() { close(reached) })
 		bucket.Set(remotetest.Stall().When(func(*http.Request) bool { tell(); return true }).Times(1).When(step.at))
 		leader, asked := c.WaitLeader(), follower()
-		go func() { ended <- cli(t, asked, "backup", step.task) }()
+		go func() { ended <- cli(t, asked, strings.Fields("backup "+step.task)...) }()
 		select {
 		case <-reached:
 		case r := <-ended:

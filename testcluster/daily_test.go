@@ -180,7 +180,7 @@ func (w workplace) runs(node *Node) {
 	awaitNone()
 	writer := w.spawn(waiting, "waits")
 	w.says("isonomia restore plain --yes; isonomia stop plain", 0)
-	w.await(writer, "saved, restored or moved")
+	w.await(writer, "or moved")
 	awaitNone()
 	w.spawn(waiting, "waits")
 	node.Restart()

@@ -78,7 +78,7 @@ func startPhotoHistory(t *testing.T, n *Node, snapshots int) (*photoSite, []map[
 
 // restoresEach prunes the remote first.
 func (s *photoSite) restoresEach(taken []map[string][32]byte) {
-	deployed(s.t, cli(s.t, s.n, "backup", "prune"))
+	deployed(s.t, cli(s.t, s.n, "backup", "prune", "--yes"))
 	for i, photos := range taken {
 		deployed(s.t, cli(s.t, s.n, "restore", fmt.Sprint("photos@", i+1), "--yes"))
 		s.has(photos)

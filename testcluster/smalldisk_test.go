@@ -268,7 +268,7 @@ func TestHistoryGivesWay_Long(t *testing.T) {
 	deployed(t, cli(t, n, "rollback", "--system", "app", "--yes"))
 
 	n.Restart()
-	deployed(t, cli(t, n, "backup", "prune"))
+	deployed(t, cli(t, n, "backup", "prune", "--yes"))
 	deployed(t, cli(t, n, "check"))
 	Await(t, "a restore", smokeTimeout, func() error { return cli(t, n, "restore", "photos@1", "--yes").Failure() })
 	s.has(first)
