@@ -125,6 +125,8 @@ type Snapshot struct {
 	// that held the path. Since Version 25.
 	Withheld    string `cbor:"97,keyasint,omitempty" json:",omitempty"`
 	MountPoints string `cbor:"98,keyasint,omitempty" json:",omitempty"`
+	// ProjectFiles is set for a volume that counted as having only a project's files. Since Version 26.
+	ProjectFiles ProjectFiles `cbor:"102,keyasint,omitzero" json:",omitzero"`
 }
 
 // Key orders snapshots by component and generation.

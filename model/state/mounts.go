@@ -20,6 +20,12 @@ type Mount struct {
 	Changed bool `cbor:"2,keyasint,omitempty"`
 }
 
+// ProjectFiles describes the files that a package gave a volume. It outlasts the package and its deployment.
+type ProjectFiles struct {
+	Package  string `cbor:"1,keyasint"`
+	Contents string `cbor:"2,keyasint"` // a digest of the paths and contents of its files and links
+}
+
 // ReportMount is the command with which the node that has a volume sets its Mount. Since Version 25.
 type ReportMount struct {
 	Component string `cbor:"1,keyasint"`

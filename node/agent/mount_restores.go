@@ -2,7 +2,9 @@ package agent
 
 import (
 	"context"
+	"slices"
 
+	"github.com/isonomia-mesh/isonomia/activate/image/listing"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -14,11 +16,14 @@ func (a *Agent) recogniseProjectFiles(ctx context.Context, s *state.State, r sta
 		return
 	}
 	next, err := a.cfg.listingHeader(ctx, wanted)
-	isSame := false
+	v, isSame := projectVolumeAt(r.InstanceSpec, a.instances.dir.serviceDataDir(r.InstanceSpec)), false
 	for _, pkg := range s.ListingsOf(r.System, r.Service) {
 		if err == nil && next.IsComplete && !isSame {
-			isSame, err = a.recordIfSame(ctx, projectVolumeAt(r.InstanceSpec, a.instances.dir.serviceDataDir(r.InstanceSpec)), pkg)
+			isSame, err = a.recordIfSame(ctx, v, pkg)
 		}
+	}
+	if next.IsComplete && !isSame && snap.ProjectFiles.Package != "" { // the history no longer has the package
+		err = a.recordIfDescribed(ctx, v, snap.ProjectFiles)
 	}
 	if err != nil {
 		a.cfg.Log.Warn("cannot compare a restored volume with the project's files, so it counts as data", "service", r.Service, "err", err)
@@ -34,4 +39,20 @@ func (a *Agent) recordIfSame(ctx context.Context, v projectVolume, pkg string) (
 		return false, err
 	}
 	return true, v.record.Write(files)
+}
+
+// recordIfDescribed makes the listing of a package again from the volume's files, if those are the package's.
+func (a *Agent) recordIfDescribed(ctx context.Context, v projectVolume, described state.ProjectFiles) error {
+	files, _, err := listing.Source{Path: v.stored.Dir()}.Scan(ctx, &listing.Listing{})
+	if err != nil {
+		return err
+	}
+	if points := a.mountPointsIn(v); files.Contents() != described.Contents { // a mount of a file leaves an empty one
+		files.Entries = slices.DeleteFunc(files.Entries, func(e listing.Entry) bool { return e.Mode.IsRegular() && e.Size == 0 && slices.Contains(points, e.Path) })
+	}
+	if files.Contents() != described.Contents {
+		return nil
+	}
+	files.Package, files.IsComplete = described.Package, true
+	return v.record.Write(files)
 }

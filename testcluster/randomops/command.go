@@ -79,6 +79,9 @@ func (c Command) Words(l Language) []string {
 	if (c.Verb == Up || c.Verb == Rollback || c.Verb == RollbackWithState) && !c.KeepsData {
 		words = append(words, "--abandon-volumes")
 	}
+	if c.Verb == Stop && l == HCL { // it also stops the dependents
+		words = append(words, "--yes")
+	}
 	if c.RemoveOrphans && l == Compose {
 		words = append(words, "--remove-orphans")
 	}

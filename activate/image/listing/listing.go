@@ -13,6 +13,7 @@ package listing
 import (
 	"bufio"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -176,6 +177,20 @@ func (l *Listing) Summarise() {
 		sum.Write(append(line, 0))
 	}
 	sum.Sum(l.Digest[:0])
+}
+
+// Contents returns a digest that is equal for listings whose files and links differ at most in their owners, modes and times.
+func (l *Listing) Contents() string {
+	sum := sha256.New()
+	for i := range l.Entries {
+		switch e := &l.Entries[i]; {
+		case e.IsLink():
+			fmt.Fprintf(sum, "%q -> %q\n", e.Path, e.Target)
+		case e.Mode.IsRegular():
+			fmt.Fprintf(sum, "%q %x\n", e.Path, e.Digest)
+		}
+	}
+	return hex.EncodeToString(sum.Sum(nil))
 }
 
 // Edit is a path at which two listings differ. Old or New is nil if that listing has nothing there.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/image/listing"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
@@ -179,8 +180,20 @@ func (d *Store) describe(ctx context.Context, s *state.State, t Target, p activa
 	return Dumped{Fresh: info.Stored, Left: append(p.Left, info.Left...), Snapshot: state.Snapshot{
 		System: r.System, Service: r.Service, Container: r.Container, Type: r.Spec.Type, ID: info.Root.String(), Facts: facts,
 		Size: int64(info.Bytes), Stored: int64(info.Stored), Files: int64(info.Files), Node: d.cfg.Node, At: now, Checked: now, Ownership: p.Ownership, Encrypted: key != nil,
-		Server: p.Server, Schema: p.Schema, Withheld: layout[factWithheld], MountPoints: layout[factDisks],
+		Server: p.Server, Schema: p.Schema, Withheld: layout[factWithheld], MountPoints: layout[factDisks], ProjectFiles: projectFilesIn(s, t),
 	}}, nil
+}
+
+// projectFilesIn describes the project's files in a volume that counts as unchanged. A container may have written since, so a restore compares them.
+func projectFilesIn(s *state.State, t Target) state.ProjectFiles {
+	if !s.IsUpgraded() || !s.IsUnchangedMount(t.Spec.CustodyKey()) {
+		return state.ProjectFiles{}
+	}
+	files, err := listing.Record(t.Instance.StateDir).Read()
+	if err != nil || !files.IsComplete {
+		return state.ProjectFiles{} // the snapshot counts as data
+	}
+	return state.ProjectFiles{Package: files.Package, Contents: files.Contents()}
 }
 
 // putFacts stores what a module saw while dumping, and returns "" if that is nothing.

@@ -63,7 +63,7 @@ func (r *Recoverer) reassignSnapshot(ctx context.Context, s *state.State, snap s
 	}
 	out = state.Snapshot{System: to.System, Service: to.Service, Container: to.Container, Type: snap.Type, ID: snap.ID, Facts: snap.Facts, Size: snap.Size,
 		Files: snap.Files, Ownership: snap.Ownership, Encrypted: key != nil, Server: snap.Server, Schema: snap.Schema, Node: r.cfg.Node, At: time.Now().UTC(),
-		Why: fmt.Sprintf("snapshot %d of system %s, of %s%s", snap.Generation, snap.System, formatTimestamp(snap.At), snap.Why)}
+		ProjectFiles: snap.ProjectFiles, Why: fmt.Sprintf("snapshot %d of system %s, of %s%s", snap.Generation, snap.System, formatTimestamp(snap.At), snap.Why)}
 	if snap.Service != to.Service {
 		out.Why += ", when its data were those of " + snap.Service
 	}
