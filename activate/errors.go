@@ -64,6 +64,9 @@ func (e *ExitedError) Reason() string {
 
 // String returns a text for people: "exited with status 3 after 0.2 s".
 func (e Exit) String() string {
+	if e.Unknown {
+		return "its end is not known, because its node was restarted, lost its process supervisor or was cut off"
+	}
 	after := ShortDuration(e.After)
 	if e.OutOfMemory && e.Largest != "" {
 		return fmt.Sprintf("%s after %s (largest consumer: %s)", OutOfMemory(0), after, e.Largest)

@@ -61,6 +61,8 @@ type Exit struct {
 	Largest     string
 	// Stopped says that it was told to end.
 	Stopped bool
+	// Unknown says that nobody has seen its end, because its machine or the keeper has ended too.
+	Unknown bool
 }
 
 // Status returns the exit code as a shell reports it: for a signal, 128 plus its number.

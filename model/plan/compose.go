@@ -31,6 +31,8 @@ type Compose struct {
 	Needed []string
 	// Adapt composes for the remaining nodes, with no operator to ask. A service that fits nowhere waits, and is no error.
 	Adapt bool
+	// IsAutomatic says that the leader adapts by itself, and not for a command such as restart or restore.
+	IsAutomatic bool
 	// Returns bring the data of services back to snapshots.
 	Returns []state.Return
 	// Explain names the services whose placement the manifest should explain.

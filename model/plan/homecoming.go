@@ -19,7 +19,7 @@ func (c *composer) returnToRecoveredNodes() {
 		again = false
 		for _, s := range c.services {
 			for _, id := range c.previous[s.Name] {
-				if spare := c.currentInstance(s.Name, id); spare != nil && spare.Home != "" && c.shouldReturnToOriginalNode(s, spare) {
+				if spare := c.currentInstance(s.Name, id); spare != nil && spare.Home != "" && !spare.HasBegun() && c.shouldReturnToOriginalNode(s, spare) {
 					c.moveBackToOriginalNode(s, spare)
 					again = true
 				}

@@ -95,6 +95,9 @@ func (c *composer) markIfNotToBeReplaced(s *config.Service, id string) {
 
 // reasonNotToReplace returns why replacing the instance of s on a failed node would be useless or harmful, or "" if it should be replaced.
 func (c *composer) reasonNotToReplace(s *config.Service, id string) string {
+	if c.currentInstance(s.Name, id).HasBegun() && slices.Contains(c.in.JustDown, id) && len(c.colocatedServices(s)) == 1 {
+		return "its program runs only once, and goes on if the node is back in a moment"
+	}
 	if s.Instances > 1 && slices.Contains(query.LinkedServices(s), s.Name) {
 		return "the other instances of the service know this instance by its address"
 	}

@@ -9,8 +9,7 @@ import (
 )
 
 // This file handles programs that exit and are not restarted. Such an instance stays active in State, so it keeps its data and blocks no dependent.
-// State records the exit of a Compose project's container. For an HCL model, only the node's keeper (process supervisor) remembers the exit, so the
-// program runs again after a reboot or a move.
+// State records the exit, so the program does not run again after a reboot or a move.
 
 // signalPatience is how long a death by a signal is not recorded. A machine that is switched off may kill its programs a moment before its agent, and
 // those have not finished.
@@ -34,8 +33,18 @@ func StaysDown(r state.InstanceSpec, p Process) bool {
 
 // RecordsExit reports whether State is told how an instance's program has ended.
 func RecordsExit(s *state.State, r state.InstanceSpec) bool {
+	policy := r.Spec.Launch.Supervision.Restart
+	return policy == state.RestartNo || policy == state.RestartOnFailure || isComposeContainer(s, r)
+}
+
+func isComposeContainer(s *state.State, r state.InstanceSpec) bool {
 	in := s.Intents.Ref(state.SystemKey(r.System, s.Systems.At(r.System).Intent))
 	return r.Spec.Launch.Container.Enabled && in != nil && query.IsComposeProject(in.Source)
+}
+
+// MayStartEarly reports whether r runs only because a dependency was reported as unready, and so gets another attempt if it fails.
+func MayStartEarly(s *state.State, r state.Instance) bool {
+	return !r.Job && !r.IsJob() && !r.RunsOnce() && s.HasUnreadyDependency(&r)
 }
 
 // MayFail reports whether a start succeeds even if the program exits with an error. As under Docker, it does for a container that offers nothing which
@@ -43,7 +52,7 @@ func RecordsExit(s *state.State, r state.InstanceSpec) bool {
 func MayFail(s *state.State, r state.Instance) bool {
 	policy := r.Spec.Launch.Supervision
 	isOneShot := len(r.Spec.Ports) == 0 && r.Spec.Health == nil && (policy.Restart == state.RestartNo || policy.MaxRestarts > 0)
-	return RecordsExit(s, r.InstanceSpec) && (isOneShot && (r.MayFail || !Deployed(s, r)) || isExitAwaited(s, r))
+	return isComposeContainer(s, r.InstanceSpec) && (isOneShot && (r.MayFail || !Deployed(s, r)) || isExitAwaited(s, r))
 }
 
 // isExitAwaited reports whether the command that deploys r waits for its exit rather than for its health, as up --exit-code-from does. A failed
@@ -91,6 +100,8 @@ func LeastAge(s *state.State, r state.Instance, check *state.HealthSpec, f Failu
 func (t *turn) finish(r state.Instance) bool {
 	p := t.own.Processes[r.Key]
 	switch {
+	case r.Exit != nil && p.Running && p.Claim <= t.s.Index && r.Halted == "" && r.RunsOnce(): // it has counted as failed while its node was out of reach
+		t.add(Step{Kind: StepKill, Instance: r.Key, Reason: r.Exit.Reason})
 	case r.Exit != nil:
 	case !Finishes(t.s, r, p) || t.failure(r).Early && p.KilledBy == "":
 		return false
@@ -100,16 +111,6 @@ func (t *turn) finish(r state.Instance) bool {
 		t.add(Step{Kind: StepFinish, Instance: r.Key, Reason: "the program has exited, and does not run again"})
 	}
 	return true
-}
-
-// awaitsDependencyAfterBoot reports whether a container that has only one attempt should wait, because this node is still starting a dependency.
-func (t *turn) awaitsDependencyAfterBoot(r state.Instance) bool {
-	return r.Spec.Launch.Supervision.Restart == state.RestartNo && RecordsExit(t.s, r.InstanceSpec) && slices.ContainsFunc(r.DependsOn, func(on string) bool {
-		d, ok := t.s.Dependency(on)
-		_, wasStarted := t.own.Processes[d.Key]
-		isComing := t.own.Busy[d.Key] || !wasStarted && t.failure(d).Attempts == 0
-		return ok && d.Node == r.Node && d.Phase == state.Active && d.Spec.Launch.Image && d.Exit == nil && d.OnDemand == nil && isComing
-	})
 }
 
 // replacesListeningInstance reports whether r has ports, and a previous version of its service still runs on this node.

@@ -482,7 +482,7 @@ func (t *turn) repair(r state.Instance) {
 	case r.IsJob(): // its next run starts it
 	case !r.Obsolete && Deployed(t.s, r) && !Completed(r.InstanceSpec, p) && f.Attempts >= t.startAttempts(r) && !(p.Exited && MayFail(t.s, r)):
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: f.Reason})
-	case StaysDown(r.InstanceSpec, p) && !f.Early, t.awaitsDependencyAfterBoot(r):
+	case r.RunsOnce(), StaysDown(r.InstanceSpec, p) && !f.Early:
 	case t.due(f):
 		t.add(Step{Kind: StepRepair, Instance: r.Key, Reason: "the service's process is no longer running"})
 	}
@@ -499,7 +499,7 @@ func (t *turn) startAttempts(r state.Instance) int {
 	if r.Job || StaysDown(r.InstanceSpec, t.own.Processes[r.Key]) {
 		return 1
 	}
-	if f.Attempts < StartAttempts || f.Since.IsZero() || f.Again().After(f.Since.Add(plan.StartWithin(r.InstanceSpec))) || t.interrupts(r) {
+	if r.RunsOnce() || f.Attempts < StartAttempts || f.Since.IsZero() || f.Again().After(f.Since.Add(plan.StartWithin(r.InstanceSpec))) || t.interrupts(r) {
 		return StartAttempts
 	}
 	return f.Attempts + 1

@@ -6,9 +6,9 @@ import (
 )
 
 // MustNotRestart reports whether a snapshot of a program's own data may only pause the program. That holds for every container of a Compose project,
-// because nothing restarts one unasked under Docker either. In an HCL model, the setting freeze decides.
+// because nothing restarts one unasked under Docker either. In an HCL model, the setting freeze decides, unless the program runs only once.
 func MustNotRestart(s *state.State, r state.InstanceSpec) bool {
-	return s.Policy(r.System, r.Service).Freeze || IsComposeContainer(s, r)
+	return s.Policy(r.System, r.Service).Freeze || r.RunsOnce() || IsComposeContainer(s, r)
 }
 
 // IsComposeContainer reports whether an instance is a container that a Compose file describes.

@@ -112,6 +112,9 @@ func onTrial(s *State, spec InstanceSpec, kind string) bool {
 }
 
 func planned(s *State, r Instance, why string) Instance {
+	if r.Phase == Stopped || r.Phase == Saved || r.Phase == Failed { // only a person's command leads here for a program that runs once
+		r.Begun = 0
+	}
 	r.Phase, r.Reason, r.Attempts, r.Output = Planned, why, 0, ""
 	r.Snapshot, r.SaveFailed = "", false
 	r.Claim, r.Epoch = 0, 0 // so that late reports about the old claim are refused
@@ -166,6 +169,9 @@ func (t *tx) claim(c Claims, item Claim) Verdict {
 	r.Slept = r.Slept || item.Phase == Stopping && r.Phase == Active && !r.Obsolete && r.Halted == ""
 	r.Phase, r.Claim, r.Epoch, r.At, r.Reason = item.Phase, t.index, c.Epoch, c.At, ""
 	r.MayRun, r.Called = false, false // the claimed step takes over any process that still runs
+	if r.Phase == Starting {
+		r = t.withStartRecorded(r)
+	}
 	t.revokeExpiredLease(r)
 	updateTakeOverAttempt(t.s, r, Report{})
 	if item.Run.After(r.Passed) {

@@ -8,9 +8,9 @@ import "slices"
 // IsComposeJob reports whether r is a job of a Compose project.
 func (r InstanceSpec) IsComposeJob() bool { return r.Job && r.KeepsLayer }
 
-// HasFailedForGood reports whether r is a Compose job whose program has run and failed. Only a person runs it again.
+// HasFailedForGood reports whether r is a Compose job, or a program that runs once, and has run and failed. Only a person runs it again.
 func (r Instance) HasFailedForGood() bool {
-	return r.IsComposeJob() && r.Phase == Failed && r.Exit != nil
+	return r.Phase == Failed && (r.IsComposeJob() && r.Exit != nil || r.Begun != 0)
 }
 
 // WaitingForJob returns the instances that cannot start before a Compose job has completed, also those that wait for it through others.

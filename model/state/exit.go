@@ -2,7 +2,7 @@ package state
 
 import "time"
 
-// A container of a Compose project has finished once its program has exited and its restart policy does not start it again. Its instance stays
+// A container or process has finished once its program has exited and its restart policy does not start it again. Its instance stays
 // active, so it keeps its data and blocks no dependent. The instances that continue the container, as after a failover, inherit the Exit and run no
 // program. Since Version 25.
 

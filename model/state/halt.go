@@ -66,6 +66,9 @@ func (t *tx) halt(halts []Halt, by string, at time.Time) {
 			r.Halted, r.Exit = "", nil
 			r = planned(t.s, r, "started again")
 		default:
+			if r.Rests() {
+				r.Begun = 0
+			}
 			r.Halted, r.Exit = "", nil
 		}
 		t.setInstance(r)

@@ -540,6 +540,8 @@ type Instance struct {
 	Addresses StoredAddresses `cbor:"95,keyasint,omitempty" json:",omitempty"`
 	// HasServed says that clients could write to its mounts, through this instance or through one that it replaces. Since Version 26.
 	HasServed bool `cbor:"100,keyasint,omitempty" json:",omitempty"`
+	// Begun is the log index at which the start of a program that runs once was claimed: see once.go. Since Version 26.
+	Begun uint64 `cbor:"102,keyasint,omitempty" json:",omitempty"`
 	// SleepsOnceRestored says that a restore replaces the data of a sleeping service, which is not to start for that. Since Version 26.
 	SleepsOnceRestored bool `cbor:"120,keyasint,omitempty" json:",omitempty"`
 }

@@ -173,7 +173,7 @@ func itsTurn(s *State, r Instance) string {
 // keptUp returns why obsolete instance r must keep serving; "" if it may stop. It waits for its successor to prove itself, or
 // for other instances to be replaced first. To avoid a deadlock, it gives way when nothing else in the system can make progress.
 func keptUp(s *State, r Instance, all []Instance) string {
-	if s.Version < secondRelease || !r.Serves() || yields(s, r) {
+	if s.Version < secondRelease || !r.Serves() || yields(s, r) || endsBeforeItMoves(r, all) {
 		return ""
 	}
 	why := ""

@@ -17,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// This file tells State how the containers of Compose projects have ended: see model/state/exit.go.
+// This file tells State how programs have ended: see model/state/exit.go.
 
 func exitOf(e *activate.Exit) *state.Exit {
 	if e == nil {
@@ -49,7 +49,7 @@ func (a *Agent) acceptFailedStart(s *state.State, r state.Instance, err error) e
 	if isOver(r, err) || p.KilledBy != "" && reconcile.Finishes(s, r, p) {
 		return nil
 	}
-	if _, isDatabase := a.instances.databaseOf(s, r.InstanceSpec); !p.Exited || isDatabase || !reconcile.MayFail(s, r) || s.HasUnreadyDependency(&r) {
+	if _, isDatabase := a.instances.databaseOf(s, r.InstanceSpec); !p.Exited || isDatabase || !reconcile.MayFail(s, r) || reconcile.MayStartEarly(s, r) {
 		return err
 	}
 	return process.KeepNewVolumes(a.instances.instanceWithWritableLayer(s, r))

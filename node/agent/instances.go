@@ -249,7 +249,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 	if s.Instances.At(r.Key).HasFinished() {
 		return nil // it only takes its place, with its data
 	}
-	if r.ServedIn != 0 && reconcile.StaysDown(r.InstanceSpec, i.own.process(r.Key)) {
+	if r.ServedIn != 0 && (r.HasBegun() || reconcile.StaysDown(r.InstanceSpec, i.own.process(r.Key))) {
 		return nil // its node was only out of reach
 	}
 	if takesOver := r.Exclusive && r.Phase == state.Starting && r.OnDemand == nil; takesOver { // a repair by hand must have ended first
@@ -263,6 +263,11 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 			in.Attempt = last
 		case r.MayRun && !runs:
 			return errors.New(reconcile.CutOff)
+		}
+	}
+	if r.RunsOnce() {
+		if in.Attempt, err = i.onlyAttempt(r, in.Attempt); err != nil {
+			return err
 		}
 	}
 	if r.Run.Open() {

@@ -288,7 +288,7 @@ func (o *own) take(s *state.State, looks []look) (deaths []death) {
 			}
 			continue
 		}
-		for _, p := range l.running { // in the order of attempts: the newest start of an instance stays
+		for _, p := range o.withVanished(s, l, starts) { // in the order of attempts: the newest start of an instance stays
 			o.starts[p.ID], o.types[p.ID] = p, l.typ
 			o.seen[p.ID] = o.processOf(p)
 			o.hangs(s, p)
@@ -310,7 +310,7 @@ func (o *own) processOf(p activate.Running) reconcile.Process {
 	seen := reconcile.Process{Running: p.Exit == nil && !p.Armed, Armed: p.Armed, PID: p.PID, Claim: claimOf(p.Attempt), Since: p.StartedAt, Restarts: p.Attempt & (1<<tryBits - 1)}
 	if e := p.Exit; e != nil {
 		seen.Done, seen.Exited = e.Status() == 0 && !e.Unleased, !e.Stopped && !e.Unleased
-		seen.ExitedAt, seen.Signalled, seen.KilledBy = e.At, e.Status() > 128, o.killedBy(p)
+		seen.ExitedAt, seen.Signalled, seen.KilledBy = e.At, e.Status() > 128 && !e.Unknown, o.killedBy(p)
 	}
 	return seen
 }
@@ -370,7 +370,7 @@ func (o *own) countDeath(s *state.State, p activate.Running) bool {
 		f.Since = f.At
 	}
 	f.Completed = reconcile.Completed(r.InstanceSpec, o.seen[p.ID])
-	if f.Early = !f.Completed && s.HasUnreadyDependency(&r); f.Early {
+	if f.Early = !f.Completed && reconcile.MayStartEarly(s, r); f.Early {
 		f.Since = time.Time{}
 	}
 	f.Crashed = !f.Completed && r.OnDemand == nil // each waking counts anew, and writes to the log

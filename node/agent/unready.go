@@ -8,6 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
+	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -20,9 +21,9 @@ type earlyStartError struct{ error }
 
 func (e earlyStartError) Unwrap() error { return e.error }
 
-// wrapIfDependencyUnready wraps the error of a start that began in State s, if a dependency was not ready then. A job is never run twice.
+// wrapIfDependencyUnready wraps the error of a start that began in State s, if a dependency was not ready then.
 func wrapIfDependencyUnready(s *state.State, r state.Instance, err error) error {
-	if !r.Job && !r.IsJob() && s.HasUnreadyDependency(&r) {
+	if reconcile.MayStartEarly(s, r) {
 		return earlyStartError{err}
 	}
 	return err

@@ -72,6 +72,10 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	if end, hasFinished := agent.ObserveFinished(&r); hasFinished { // the node's State may be older than this one
 		o, observed = end, true
 	}
+	if r.IsCutOff() && (r.Phase == state.Failed || s.Nodes.At(r.Node).Fenced) {
+		o.StaysDown, o.ExitCode = true, cmp.Or(o.ExitCode, state.ExitUnknown)
+		o.LastExit = api.Exit{Code: o.ExitCode, At: r.At}
+	}
 	switch {
 	case !observed && r.Phase == state.Active:
 		i.Health = "unknown"
