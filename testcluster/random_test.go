@@ -76,6 +76,7 @@ type randomDriver struct {
 	home    string // an empty directory for the command line's cache and PATH
 	model   randomops.Model
 	clients *recordClients
+	ledger  *runLedger
 
 	steps      int
 	generation uint64 // after the last step
@@ -84,12 +85,13 @@ type randomDriver struct {
 	diskIsFull bool
 	lastNode   map[string]string // where each service and data set was last seen, by its internal name
 	snapshots  map[string]bool   // those that have been listed
+	workDir    string            // the checkout of the second system
 	typed      []string
 	said       []string // the output of the last step's commands
 }
 
 func newRandomDriver(t *testing.T, site randomops.Site, images string) *randomDriver {
-	c := New(t, site.Nodes+site.Strangers, WithOvertaking(), WithSystems(randomops.System), WithHostPaths(), WithSmallDisk(string(site.FileSystem)))
+	c := New(t, site.Nodes+site.Strangers, WithOvertaking(), WithSystems(randomops.System, randomops.WorkSystem), WithHostPaths(), WithSmallDisk(string(site.FileSystem)))
 	c.Node(0).Start()
 	succeeded(t, os.WriteFile(c.Node(0).HostPath(filepath.Join(hostPathsDir, string(randomops.Diary))), nil, 0o644))
 	succeeded(t, c.each(c.nodes[1:site.Nodes], func(n *Node) error { return n.startAgent() }))
@@ -103,13 +105,16 @@ func newRandomDriver(t *testing.T, site randomops.Site, images string) *randomDr
 		deployed(t, cli(t, c.Node(0), "cluster", "set", "generations=2"))
 	}
 	return &randomDriver{t: t, c: c, site: site, images: images, program: c.AddProgram(must(t, recordServiceOnce), "recordservice"), home: t.TempDir(),
-		model: randomops.NewModel(site), clients: newRecordClients(c), lastNode: map[string]string{}, snapshots: map[string]bool{}}
+		model: randomops.NewModel(site), clients: newRecordClients(c), ledger: newRunLedger(t, c), lastNode: map[string]string{}, snapshots: map[string]bool{}}
 }
 
 // play carries out one step. Services write a record before it, and more until the moment at which they are read.
 func (d *randomDriver) play(step randomops.Step) (err error) {
 	d.steps++
 	d.said = nil
+	if err := d.doWork(step); err != nil {
+		return err
+	}
 	r := randomops.Report{Before: d.clients.beginStep(d.t.Context()), Killed: step.Kill != nil}
 	d.clients.keepWriting(d.t.Context())
 	defer func() { d.clients.pause() }()
@@ -121,6 +126,8 @@ func (d *randomDriver) play(step randomops.Step) (err error) {
 		err = d.powerOff(d.nodeOf(step.Commands[0].Service), r.Before)
 	case step.Commands[0].Verb == randomops.PowerOn:
 		d.powerOn()
+	case slices.Contains([]randomops.Verb{randomops.KillKeeper, randomops.Blip, randomops.Partition}, step.Commands[0].Verb):
+		err = d.disturbWork(step.Commands[0].Verb)
 	default:
 		if step.Commands[0].WithoutDisk {
 			d.note("%s is not mounted during this step", removableDisk)
@@ -132,7 +139,7 @@ func (d *randomDriver) play(step randomops.Step) (err error) {
 		return err
 	}
 	r.Outage = d.outage()
-	return d.judge(r)
+	return errors.Join(d.judge(r), d.ledger.check())
 }
 
 func (d *randomDriver) status() (Status, error) {
@@ -250,6 +257,12 @@ func (d *randomDriver) typeCommands(step randomops.Step, mustSucceed bool) (outc
 		case r.Code != 0:
 			d.note("    %s", strings.Join(strings.Fields(tail([]byte(r.Stderr), 3)), " "))
 		}
+		if c.Verb == randomops.Drain && strings.Contains(r.Stdout+r.Stderr, randomops.Mail+" is still running, and starts again") {
+			d.ledger.allowAnotherStart()
+		}
+		if c.Verb == randomops.Drain && err == nil && r.Code == 0 && len(step.Commands) == 1 && !d.diskIsFull {
+			err = d.rebootDrained(d.nodeOf(c.Service), r)
+		}
 		if c.Verb == randomops.Drain && err == nil {
 			err = d.run(d.c.Up()[0], d.home, "drain", "--undo", d.nodeOf(c.Service).Name).Failure()
 		}
@@ -282,8 +295,12 @@ func (d *randomDriver) words(c randomops.Command, mustSucceed bool) []string {
 
 // checkout returns a new directory with the project.
 func (d *randomDriver) checkout(p randomops.Project) string {
+	return d.checkoutOf(p.Checkout(d.site, d.program))
+}
+
+func (d *randomDriver) checkoutOf(files map[string]string) string {
 	dir := d.t.TempDir()
-	for name, content := range p.Checkout(d.site, d.program) {
+	for name, content := range files {
 		parent, file := filepath.Split(dir + "/" + name)
 		if succeeded(d.t, os.MkdirAll(parent, 0o755)); file != "" {
 			succeeded(d.t, os.WriteFile(parent+file, []byte(content), 0o644))

@@ -3,9 +3,12 @@
 package testcluster
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"regexp"
 	"strings"
@@ -120,16 +123,28 @@ func (d *randomDriver) kill(c runningCommand, victim randomops.Victim) error {
 	})
 }
 
-// servesNoCommand fails while the agent works on a request of a command, even of a dead one. The kernel lists the agent's end of
-// a connection in the network of the client, so those of the test itself do not count.
+// servesNoCommand fails while the agent works on a request of a command, even of a dead one. The kernel lists the agent's end of a connection in the
+// network of the client, so those of the test itself do not count. A sequence goes on even when its connection is closed.
 func (n *Node) servesNoCommand() error {
 	h, err := n.machine.running()
 	if err != nil {
 		return err
 	}
 	sockets, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/unix", h.pid))
-	if strings.Count(string(sockets), "api.sock\n") > 1 { // one listens
-		return fmt.Errorf("the agent of %s still works on a request", n.Name)
+	if err != nil || strings.Count(string(sockets), "api.sock\n") > 1 { // one listens
+		return errors.Join(fmt.Errorf("the agent of %s still works on a request", n.Name), err)
+	}
+	profile, err := n.API().Profile(n.c.t.Context(), "", "goroutine", 1)
+	if err != nil {
+		return err
+	}
+	unzipped, err := gzip.NewReader(bytes.NewReader(profile))
+	if err != nil {
+		return err
+	}
+	functions, err := io.ReadAll(unzipped)
+	if bytes.Contains(functions, []byte(".postSequence")) {
+		return fmt.Errorf("the agent of %s still works on a sequence", n.Name)
 	}
 	return err
 }

@@ -58,6 +58,11 @@ func (d *randomDriver) playFullDisk(step randomops.Step) (outcomes []randomops.O
 		outcomes = append(outcomes, followed...)
 		return err
 	})
+	for _, n := range d.c.Up() { // a command may have freed just enough that status says nothing
+		if err == nil && f.Data != "" {
+			err = deleteJunk(n, dataDir+"/state")
+		}
+	}
 	return outcomes, err
 }
 
@@ -132,6 +137,9 @@ func deleteJunk(n *Node, dir string) error {
 	return filepath.WalkDir(n.HostPath(strings.TrimPrefix(dir, dataDir)), func(path string, e os.DirEntry, err error) error {
 		if err == nil && e.Name() == randomops.Junk {
 			return cmp.Or(os.RemoveAll(path), filepath.SkipAll)
+		}
+		if errors.Is(err, os.ErrNotExist) { // the node has no data, or has just deleted some
+			return nil
 		}
 		return err
 	})

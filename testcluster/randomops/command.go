@@ -123,6 +123,7 @@ type Step struct {
 	Fill *Fill
 	// Kill is set if a process is killed during the step's only command.
 	Kill *Kill
+	Work []Work
 }
 
 // Victim is a process that gets SIGKILL. An agent is started again at once.

@@ -5,5 +5,5 @@
 // can be right. It knows the manual, and nothing of how Isonomia works.
 //
 // To add a kind of data, add a Kind and a row of DataSets in data.go. To add a command, add a Verb, a row of habits in
-// draw.go, and its effect in effects.go. A fixed sequence of commands goes into episodes.go.
+// draw.go, and its effect in effects.go. A fixed sequence of commands goes into episodes.go. work.go has what must run only once.
 package randomops

@@ -50,6 +50,7 @@ func Draw(seed uint64) (Site, []Step) {
 	} else {
 		o.rename()
 	}
+	o.addWork(seed)
 	return o.site, o.steps
 }
 

@@ -196,7 +196,7 @@ func TestSeedsRepeatAndDrawEveryVerb(t *testing.T) {
 			}
 		}
 	}
-	if len(drawn) != len(habits) || !overlaps {
+	if faults := 3; len(drawn) != len(habits)+faults || !overlaps {
 		t.Errorf("30 seeds draw only %v; overlaps: %v", drawn, overlaps)
 	}
 }

@@ -15,6 +15,7 @@
 //	PLACES     NAME=DIRECTORY, separated by spaces; default: the directories in /mnt
 //	NEXT       HOST:PORT of the next service, if there is one
 //	MIGRATES   if set, a write marks the places. Without it, the program does not start on marked places
+//	LEDGER     HOST:PORT. If set, the program is work that must run once: it sends RUN there, and exits when it gets an answer
 package main
 
 import (
@@ -42,6 +43,10 @@ var (
 )
 
 func main() {
+	if ledger := os.Getenv("LEDGER"); ledger != "" {
+		work(ledger)
+		return
+	}
 	if strings.HasPrefix(version, "-") {
 		fail("this version is broken")
 	}
@@ -58,6 +63,17 @@ func main() {
 		}
 	}
 	fail(err.Error())
+}
+
+func work(ledger string) {
+	conn, err := net.Dial("tcp", ledger)
+	if err != nil {
+		fail(err.Error())
+	}
+	fmt.Fprintln(conn, os.Getenv("RUN"))
+	if _, err := conn.Read(make([]byte, 1)); err != nil {
+		fail(err.Error())
+	}
 }
 
 func fail(why string) {
