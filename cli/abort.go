@@ -35,6 +35,10 @@ func (op *operation) abort(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if d.Finished {
+		op.sayf("Aborted the import of host paths.")
+		return op.result(d.DeployReply, api.OutcomeAborted, "")
+	}
 	op.sayf("Aborting generation %d.", d.Generation)
 	if op.noWait {
 		return op.result(d.DeployReply, api.OutcomeAborted, "")

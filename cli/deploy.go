@@ -281,7 +281,6 @@ func (op *operation) execute(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer d.Close()
 	op.accepted = true
 	if op.timeout == 0 {
 		d.NodePatience = deadNodePatience

@@ -11,7 +11,7 @@ import (
 func newKillCommand(c *console) *cobra.Command {
 	op := &operation{console: c}
 	var req api.SignalRequest
-	var withOrphans bool
+	var withOrphans, onlyOneOffs bool
 	cmd := &cobra.Command{
 		Use:   "kill [SERVICE...]",
 		Short: "Kill services, or send them a signal",
@@ -34,6 +34,9 @@ func newKillCommand(c *console) *cobra.Command {
 			if req.OneOffsOf = slices.Concat(req.Services, args); len(args) == 0 && chosen.files != nil {
 				req.OneOffsOf = append(req.OneOffsOf, chosen.files.EnabledServices()...)
 			}
+			if onlyOneOffs {
+				req.Services = nil
+			}
 			sent, err := op.client.Signal(cmd.Context(), req)
 			if err != nil {
 				return err
@@ -44,6 +47,7 @@ func newKillCommand(c *console) *cobra.Command {
 	systemFlag(cmd, &op.req.System)
 	cmd.Flags().StringVarP(&req.Signal, "signal", "s", "SIGKILL", "the `SIGNAL` to send, by name or number")
 	cmd.Flags().BoolVar(&withOrphans, "remove-orphans", false, "if you name no service, include those that are not in the Compose files")
+	cmd.Flags().BoolVar(&onlyOneOffs, "one-off", false, "signal only the commands of isonomia run, and not the services themselves")
 	return cmd
 }
 

@@ -15,7 +15,7 @@ import (
 // This file has the part of run that works with Compose files.
 
 // projectRunFlags are the flags of run that need the Compose files.
-var projectRunFlags = []string{"build", "pull", "volume", "cap-add", "cap-drop", "remove-orphans"}
+var projectRunFlags = []string{"build", "pull", "volume", "cap-add", "cap-drop", "remove-orphans", "no-snapshot"}
 
 func (op *operation) addProjectRunFlags(cmd *cobra.Command, container *compose.OneOff) {
 	flags, o := cmd.Flags(), &op.options
@@ -26,6 +26,7 @@ func (op *operation) addProjectRunFlags(cmd *cobra.Command, container *compose.O
 	flags.StringArrayVarP(&container.Volumes, "volume", "v", nil, "also mount `SOURCE:PATH[:ro]`: a volume of the project, a path of the node, or local files with :ro (repeatable)")
 	flags.StringSliceVar(&container.CapAdd, "cap-add", nil, "give the container this `CAPABILITY` (repeatable)")
 	flags.StringSliceVar(&container.CapDrop, "cap-drop", nil, "take this `CAPABILITY` from the container (repeatable)")
+	flags.BoolVar(&op.req.NoSnapshot, "no-snapshot", false, "run in an image that is not deployed yet without first taking the snapshots of an update")
 	for _, name := range []string{"pull", "cap-add", "cap-drop"} {
 		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
 	}
@@ -63,10 +64,13 @@ func (op *operation) findFilesToRun(ctx context.Context) (found bool, err error)
 
 // runInProject starts what a service needs, and then runs the command in a container that is made from the Compose files.
 func (op *operation) runInProject(cmd *cobra.Command, req api.OneOffRequest, container compose.OneOff) error {
-	ctx, workflow := cmd.Context(), op.workflow()
+	ctx, workflow, noSnapshot := cmd.Context(), op.workflow(), op.req.NoSnapshot
 	oneOff, err := workflow.PrepareOneOff(ctx, op.projectDir(), op.deployOptions(ctx, op.projectDir()), container)
 	if err != nil {
 		return err
+	}
+	if oneOff.Surroundings != nil {
+		oneOff.Surroundings.Request.NoSnapshot = noSnapshot
 	}
 	if ch := oneOff.Surroundings; ch != nil && op.dryRun {
 		if plan, err := workflow.Plan(ctx, ch); err != nil || !plan.Empty {
@@ -78,6 +82,7 @@ func (op *operation) runInProject(cmd *cobra.Command, req api.OneOffRequest, con
 			return err
 		}
 	}
+	oneOff.NoSnapshot = noSnapshot
 	begun, err := workflow.BeginOneOff(ctx, oneOff, req.ExecRequest)
 	if err != nil {
 		return err
@@ -100,7 +105,6 @@ func (op *operation) deploySurroundings(ctx context.Context, ch *client.Change) 
 	if err != nil {
 		return err
 	}
-	defer d.Close()
 	if d.Finished {
 		return nil
 	}

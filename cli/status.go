@@ -86,6 +86,7 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 	if len(s.Instances) > 0 {
 		text += "\n" + renderInstances(s, now, p, width)
 	}
+	text += renderOneOffs(s, now, width)
 	if s.FailureCost != nil {
 		text += "\n" + renderNodeFailureImpact(s.FailureCost, p, width)
 	}
@@ -198,6 +199,8 @@ func settledText(s api.Status, p painter) string {
 		return "no services"
 	case s.Settled:
 		return p.green("deployed")
+	case s.Finishing != "":
+		return p.yellow("finishing " + oneLine(s.Finishing))
 	case s.Outcome == api.OutcomeRunning || s.Outcome == "":
 		return p.yellow("change in progress")
 	case s.Outcome == api.OutcomeSettled:

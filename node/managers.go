@@ -91,7 +91,8 @@ func (n *Node) managerLoops() []func(context.Context) error {
 	}
 	return []func(context.Context) error{n.meter.Run, n.observer.PollVoterPressure, n.alerts.Run, n.certificates.Run, n.certificates.RelayApprovals, n.visitors.Report, n.steering.Hold,
 		asLeader(n.steering.LeadRecords), asLeader(n.steering.LeadAddresses), asLeader(n.visitors.LeadKnocks), asLeader(n.visitors.LeadVisits),
-		asLeader(n.certificates.Lead), asLeader(n.visitors.Lead), asLeader(n.drills.Lead), asLeader(n.backups.Lead), asLeader(n.previews.Lead)}
+		asLeader(n.certificates.Lead), asLeader(n.visitors.Lead), asLeader(n.drills.Lead), asLeader(n.backups.Lead), asLeader(n.previews.Lead),
+		asLeader(n.api.Tasks.Lead)}
 }
 
 func (n *Node) newUsageMeter() *usage.Meter {

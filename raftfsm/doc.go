@@ -89,6 +89,8 @@
 //	                                                88 EndOneOff
 //	                                                89 SetPreview
 //	                                                90 ErasePreview
+//	                                                91 BeginTask
+//	                                                92 EndTask
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -121,6 +123,7 @@
 //	28 certificates 29 replication   30 entrances     31 arrivals
 //	32 addresses    33 dns-records  34 losses        35 known-ports
 //	36 mounts       37 one-offs      38 previews      39 data-records
+//	40 command-ends 41 tasks
 //
 // # Forwarded proposal, and its reply
 //

@@ -64,6 +64,13 @@ func (s *sim) recordMount() {
 	oneOff := state.OneOff{InstanceSpec: state.InstanceSpec{Key: state.InstanceKey(a, "run"), System: system, Service: "tool", Node: a}}
 	oneOff.Spec.Launch.Mounts = "/srv:/srv"
 	s.accept(state.BeginOneOff{OneOff: oneOff}, state.EndOneOff{Key: oneOff.Key})
+	if s.state.IsUpgraded() {
+		oneOff.Key, oneOff.By, oneOff.Since = state.InstanceKey(a, "run-2"), "ann", s.now
+		s.accept(state.BeginOneOff{OneOff: oneOff, Saved: map[string]state.SavedData{r.CustodyKey(): {Snapshot: 1, ID: "before"}}},
+			state.EndOneOff{Key: oneOff.Key, Exit: &state.Exit{Code: 3, At: s.now}})
+		s.accept(state.BeginTask{System: system, Task: state.Task{ID: "import", Import: &state.Import{Request: []byte("sealed")}}}, state.Abort{System: system, By: "ann"},
+			state.EndTask{System: system, ID: "import", Failure: &state.TaskFailure{Code: "aborted"}})
+	}
 	s.accept(state.SetPreview{System: "pr-1", Preview: state.Preview{CopyOf: system, Ending: true}}, state.ErasePreview{System: "pr-1"})
 	release := state.ReleaseMount{Component: r.CustodyKey(), Epoch: 2, At: s.now}
 	s.apply(release)

@@ -40,6 +40,8 @@ type Beside struct {
 	As *Account
 	// Dir, unless "", replaces the working directory.
 	Dir string
+	// Outcome, unless nil, lets the command outlive the agent. It is an empty file, which gets the command's result: see AwaitOutcome.
+	Outcome *os.File
 }
 
 // Environment is the variables and the working directory of a start.
@@ -48,6 +50,9 @@ type Environment = keeper.Environment
 // Run runs the command with the environment, user, working directory, namespaces and cgroup of process pid. So the command ends with the
 // service at the latest. It returns the exit code, or 128 plus the number of the signal. The command dies with ctx, and with the agent.
 func (b Beside) Run(ctx context.Context, pid int) (code int, err error) {
+	if b.Outcome != nil {
+		return b.runInHelper(ctx, pid)
+	}
 	err = ownthread.Run(func() (err error) {
 		code, err = b.run(ctx, pid)
 		return err

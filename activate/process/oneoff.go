@@ -1,11 +1,13 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"math"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -34,6 +36,7 @@ type OneOff struct {
 	Entrypoint []string // the image's entry point, unless the model disables it
 	Command    []string // the command that the service itself runs, as its model gives it
 	Default    []string // the whole command line of the service, with what its image adds
+	Outcome    *os.File // for Beside.Outcome; nil unless the command is detached
 }
 
 // Signal sends a signal to the command in a one-off container, and reports whether there is one. Under Docker, that command is process 1 unless the
@@ -50,6 +53,12 @@ func (o OneOff) Signal(signal syscall.Signal, hasInit bool) bool {
 		}
 	}
 	return len(commands) > 0
+}
+
+// HasCommand reports whether the command has been launched in a one-off container. For a plain process, whose launch is quick, it is always true.
+func (o OneOff) HasCommand() bool {
+	container, ok := oci.BundleOf(o.PID)
+	return !ok || len(container.Commands()) > 0
 }
 
 // EndWithCommand kills what the command in a one-off container leaves running, as the end of process 1 does under Docker. It returns when ctx ends.
@@ -167,11 +176,23 @@ func (o OneOffs) Stop(ctx context.Context, in activate.Instance) error {
 	return o.programs.Stop(ctx, in)
 }
 
-// Sweep kills the one-off instances that an earlier agent process has left.
-func (o OneOffs) Sweep(ctx context.Context) error {
+// Running returns a one-off instance that an earlier agent has started, by its StartID.
+func (o OneOffs) Running(ctx context.Context, id string) (out OneOff, err error) {
+	all, err := o.programs.keeper.ListBelow(ctx, id)
+	if err != nil || len(all) == 0 || all[0].State != keeper.Running {
+		return out, cmp.Or(err, activate.ErrNotRunning)
+	}
+	out.PID = all[0].PID
+	out.Given, err = o.programs.keeper.Environment(ctx, id)
+	return out, err
+}
+
+// Sweep kills the one-off instances that an earlier agent process has left, except those with the given StartIDs.
+func (o OneOffs) Sweep(ctx context.Context, spared []string) error {
 	left, err := o.programs.keeper.ListBelow(ctx, o.programs.prefix)
 	if err != nil {
 		return err
 	}
+	left = slices.DeleteFunc(left, func(s keeper.Status) bool { return slices.Contains(spared, s.ID) })
 	return o.programs.end(ctx, activate.Instance{Spec: activate.Spec{Grace: minimalStopGrace}}, left)
 }

@@ -74,6 +74,9 @@ func MayLeave(parse config.Parser, s *state.State, node string) string {
 	if why := state.MayLeave(s, node); why != "" {
 		return why
 	}
+	if o := CommandOn(s, node); o != nil {
+		return DescribeCommand(s, o) + " is still running"
+	}
 	drained := WithNodes(s, func(n state.Node) state.Node { n.Draining = true; return n }, node)
 	return cmp.Or(WhyReplicaIsNeeded(parse, drained, node), serving.WhyStay(drained, node))
 }

@@ -17,7 +17,9 @@ import (
 // Repair returns the plan that makes an intent fit the nodes as they are now, and prefers nodes with enough free memory. A leader knows which nodes
 // have only just gone down: see Compose.JustDown.
 func (u MemoryUse) Repair(parse config.Parser, s *state.State, in state.Intent, justDown []string) (diff.Plan, config.Diagnostics) {
-	return replan(parse, s, in, func(again *Compose) { again.IsAutomatic, again.JustDown, again.Memory = true, justDown, u.withArrivals(s) })
+	return replan(parse, s, in, func(again *Compose) {
+		again.IsAutomatic, again.JustDown, again.Memory = true, justDown, u.withArrivals(s)
+	})
 }
 
 // adjustment returns the plan that leads to another manifest of the newest intent.

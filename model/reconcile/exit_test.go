@@ -21,7 +21,8 @@ func TestRestartPolicies(t *testing.T) {
 		process  reconcile.Process
 		restarts bool
 	}{
-		{"no", done, false}, {"no", crashed, false}, {"no", reconcile.Process{}, true}, {"no", reconcile.Process{Done: true}, true},
+		{"no", done, false}, {"no", crashed, false}, {"no", reconcile.Process{}, false}, {"no", reconcile.Process{Done: true}, false},
+		{"on-failure", reconcile.Process{}, true},
 		{"on-failure", done, false}, {"on-failure", crashed, true}, {"on-failure:2", crashed, false}, {"on-failure:3", crashed, true},
 		{"always", done, true},
 	} {
@@ -30,7 +31,7 @@ func TestRestartPolicies(t *testing.T) {
 		c.Run(fmt.Sprintf("service \"a\" {\n type = \"process\"\n run {\n command = [\"a\"]\n restart = %q\n}\n}", want.policy))
 		r := c.Instance("a")
 		steps, _ := reconcile.Next(c.S, r.Node, reconcile.Own{Processes: map[string]reconcile.Process{r.Key: want.process}}, modeltest.Epoch)
-		if (len(steps) > 0) != want.restarts || want.restarts && steps[0].Kind != reconcile.StepRepair {
+		if slices.ContainsFunc(steps, func(st reconcile.Step) bool { return st.Kind == reconcile.StepRepair }) != want.restarts {
 			t.Errorf("%+v: %+v", want, steps)
 		}
 	}

@@ -68,15 +68,12 @@ func (q Queue) With(w Waiter, isBusy bool, now time.Time) Queue {
 	return slices.Insert(q, place, w)
 }
 
-// Deletion is a deletion of undeployed data that a node carries out. Deployments and rollbacks of the system wait for it, because one that began
+// Deletion is a run of gc that deletes undeployed data. Deployments and rollbacks of the system wait for it, because one that began
 // between two volumes would find half of its data.
 type Deletion struct {
 	ID     string `json:"id"` // chosen by its node
 	System string `json:"system"`
-	// After is the undeploy (intent) that has to succeed first; 0 = none. Until then the deletion holds up nothing, so that a rollback can end that
-	// undeploy, and a dead node blocks nobody.
-	After uint64 `json:"after,omitempty"`
-	Ended bool   `json:"ended,omitempty"`
+	Ended  bool   `json:"ended,omitempty"`
 
 	until time.Time
 }
@@ -95,9 +92,6 @@ func (all Deletions) With(d Deletion, now time.Time) Deletions {
 }
 
 // HoldUp reports whether a change of a kind has to wait for a deletion. An adjustment, such as a restart, deploys no service that was undeployed.
-func (all Deletions) HoldUp(s *state.State, system, kind string, now time.Time) bool {
-	return !state.IsAdjustment(kind) && slices.ContainsFunc(all, func(d Deletion) bool {
-		undeploy, _ := s.Intent(system, d.After)
-		return d.System == system && now.Before(d.until) && (d.After == 0 || undeploy.Outcome == state.Settled)
-	})
+func (all Deletions) HoldUp(system, kind string, now time.Time) bool {
+	return !state.IsAdjustment(kind) && slices.ContainsFunc(all, func(d Deletion) bool { return d.System == system && now.Before(d.until) })
 }

@@ -190,21 +190,16 @@ func TestWaitingDeploymentsKeepTheirOrder(t *testing.T) {
 
 func TestDeploymentsWaitForADeletion(t *testing.T) {
 	t.Parallel()
-	c := modeltest.NewCluster(t, 1)
-	c.Run(modeltest.Service("db", "state {}"))
-	c.Deploy("")
-	now, deletion := modeltest.Epoch, reconcile.Deletion{ID: "down", System: "default", After: 2}
+	now, deletion := modeltest.Epoch, reconcile.Deletion{ID: "down", System: "default"}
 	all := reconcile.Deletions{}.With(deletion, now)
 	expect := func(when string, want ...string) {
 		t.Helper()
 		kinds := []string{state.KindDeploy, state.KindRollback, state.KindRestart}
-		if got := slices.DeleteFunc(kinds, func(kind string) bool { return !all.HoldUp(c.S, "default", kind, now) }); !slices.Equal(got, want) {
+		if got := slices.DeleteFunc(kinds, func(kind string) bool { return !all.HoldUp("default", kind, now) }); !slices.Equal(got, want) {
 			t.Errorf("%s: %v wait for the deletion, want %v", when, got, want)
 		}
 	}
-	expect("during the undeploy")
-	c.Settle()
-	expect("after the undeploy", state.KindDeploy, state.KindRollback)
+	expect("during the deletion", state.KindDeploy, state.KindRollback)
 	now = now.Add(time.Minute)
 	expect("after the death of its node")
 	all = all.With(deletion, now).With(reconcile.Deletion{ID: "gc", System: "default"}, now).With(reconcile.Deletion{ID: "other", System: "other"}, now)

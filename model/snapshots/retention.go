@@ -157,6 +157,14 @@ func snapshotsNeededByRollback(s *state.State, system string) map[string]bool {
 			needed[snap.Key()] = true
 		}
 	}
+	for component := range s.Custody.Refs(system + "/") {
+		_, service, _ := state.SplitCustodyKey(component)
+		for _, before := range s.DataRecords.At(system + "/" + service).BeforeCommands {
+			if snap, kept := s.SavedSnapshot(component, before.Saved); kept {
+				needed[snap.Key()] = true
+			}
+		}
+	}
 	for _, number := range slices.Compact(slices.Sorted(slices.Values(targets))) {
 		target, kept := s.Intent(system, number)
 		if !kept {

@@ -144,6 +144,10 @@ func (t *tx) apply(c Command) Result {
 		return t.setPreview(c)
 	case ErasePreview:
 		return t.erasePreview(c)
+	case BeginTask:
+		return t.beginTask(c)
+	case EndTask:
+		return t.endTask(c)
 	case SetProject:
 		return t.setComposeProjectFiles(c)
 	case SetMaintenance:

@@ -34,6 +34,8 @@ func stale(s *State, c Begin) string {
 		return "somebody else deployed meanwhile"
 	case c.Intent != 0 && c.Intent != sys.Intent:
 		return "the intent was replaced"
+	case c.Intent == 0 && c.Kind != KindAuto && s.Tasks.At(c.System).ID != c.Proposal && s.HoldingTask(c.System, c.Kind) != nil:
+		return "the cluster is still finishing an earlier command"
 	}
 	return ""
 }
@@ -132,6 +134,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 	intent := intentOf(t.s, p, &sys)
 	t.s.Systems = t.s.Systems.Set(sys.Name, sys)
 	recoverSystem(t.s, p)
+	followTask(t.s, b, intent.Number)
 	g := Generation{System: b.System, Number: sys.Generation, Base: b.Base, Intent: intent.Number, Kind: b.Kind,
 		By: b.By, Why: b.Why, At: b.At, Digest: b.Digest, StopTimeout: b.StopTimeout}
 	g.Opened = opensAtOnce(t.s, g) || intent.KeepsRunning && sys.Settled != intent.Number
@@ -388,6 +391,7 @@ func (t *tx) finish(c Finish) Result {
 		}
 		if sys.Settled != in.Number {
 			pruneRememberedPorts(t.s, c.System)
+			endUpdateOfCommands(t.s, c.System)
 			in.Parent = t.s.SettledUpdate(c.System)
 			if in.Kind == KindRollback || in.Kind == KindAuto {
 				target, _ := t.s.Intent(c.System, in.Target)
@@ -431,6 +435,11 @@ func (t *tx) retry(c Retry) Result {
 func (t *tx) abort(c Abort) Result {
 	if p, done := t.s.Proposals.Get(c.Proposal); done {
 		return p.Result
+	}
+	if k := t.s.Tasks.At(c.System); k.IsCopying() {
+		k.AbortedBy = c.By
+		t.s.Tasks = t.s.Tasks.Set(c.System, k)
+		return Result{}
 	}
 	sys := t.s.Systems.At(c.System)
 	in, ok := t.s.Intent(c.System, sys.Intent)

@@ -16,6 +16,8 @@ type SavedData struct {
 	Required bool `cbor:"2,keyasint,omitempty" json:",omitempty"`
 	// ID is that of the snapshot. Numbers begin anew once all snapshots of a component are deleted.
 	ID string `cbor:"3,keyasint,omitempty" json:",omitempty"`
+	// IsBeforeCommand says that the snapshot is from before a one-off command in the new image, so that no later one takes its place.
+	IsBeforeCommand bool `cbor:"4,keyasint,omitempty" json:",omitempty"`
 }
 
 // SavedSnapshot returns the snapshot that a generation has recorded for a component, if it is still kept.
@@ -64,7 +66,7 @@ func setSaved(s *State, g Generation, component string, saved SavedData) {
 func recordSaved(s *State, snap Snapshot, of, last uint64) {
 	for number := min(last, s.Systems.At(snap.System).Generation); number > of; number-- {
 		g, _ := s.Generation(snap.System, number)
-		if saved, isEndangered := g.Saved[snap.CustodyKey()]; isEndangered {
+		if saved, isEndangered := g.Saved[snap.CustodyKey()]; isEndangered && !saved.IsBeforeCommand {
 			saved.Snapshot, saved.ID = snap.Generation, snap.ID
 			setSaved(s, g, snap.CustodyKey(), saved)
 		}
@@ -89,6 +91,7 @@ func (r InstanceSpec) isProgram() bool { return r.Spec.Launch.Image || len(r.Spe
 // recordDeleted notes that undeployed data is deleted, with its last snapshot. Otherwise a rollback with data would take the empty data of the
 // next deployment for that of the earlier ones.
 func recordDeleted(s *State, component string) {
+	forgetSavedBeforeCommands(s, component)
 	system, _, _ := SplitCustodyKey(component)
 	g, kept := s.Generation(system, dataOf(s, system))
 	held, exists := s.Custody.Get(component)

@@ -208,6 +208,8 @@ type Begin struct {
 	AcceptsExits bool `cbor:"35,keyasint,omitempty" json:",omitempty"`
 	// ChangesNothing says that new Compose files leave all services and sites as they are. Since Version 26.
 	ChangesNothing bool `cbor:"100,keyasint,omitempty" json:",omitempty"`
+	// Task is the deletion that follows an undeploy. Since Version 26.
+	Task *Task `cbor:"102,keyasint,omitempty" json:",omitempty"`
 	// VolumeNames are those of the new intent's Source. Since Version 25.
 	VolumeNames VolumeNames `cbor:"33,keyasint,omitempty" json:",omitempty"`
 	// Declared is that of the new intent's Source. Since Version 26.

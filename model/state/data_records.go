@@ -21,6 +21,8 @@ type DataRecord struct {
 	Last []InstanceSpec `cbor:"4,keyasint,omitempty" json:",omitempty"`
 	// Dropped is the generation that succeeded with files which no longer name the service. It is 0 if they still do, or if that is not known.
 	Dropped uint64 `cbor:"5,keyasint,omitempty" json:",omitempty"`
+	// BeforeCommands has the snapshots that wait for the deployment of an image, oldest first: see before_command.go.
+	BeforeCommands []SavedBeforeCommand `cbor:"6,keyasint,omitempty" json:",omitempty"`
 }
 
 func dataRecordKey(system, service string) string { return system + "/" + service }

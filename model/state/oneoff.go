@@ -3,11 +3,12 @@ package state
 import (
 	"iter"
 	"strings"
+	"time"
 )
 
 // The container of "isonomia run" may differ from every deployed instance: it has the image and the values of the user's present files. State records
-// it, so that its node may fetch and keep its packages, and so that its networks apply. It belongs to no generation, so no deployment, rollback or
-// failover sees it.
+// it, so that its node may fetch and keep its packages, so that its networks apply, and so that drains and moves see it. It belongs to no
+// generation, so nothing restarts or moves it.
 
 // OneOff is the container of a one-off command. Since Version 25.
 type OneOff struct {
@@ -20,26 +21,63 @@ type OneOff struct {
 	Ended bool `cbor:"4,keyasint,omitempty" json:",omitempty"`
 	// Addresses are set by Apply.
 	Addresses StoredAddresses `cbor:"95,keyasint,omitempty" json:",omitempty"`
+
+	// The following fields exist since Version 26.
+
+	// Template is the key of the deployed instance that the command runs in a copy of. The record then has only its names and dependencies.
+	Template string    `cbor:"100,keyasint,omitempty" json:",omitempty"`
+	By       string    `cbor:"101,keyasint,omitempty" json:",omitempty"`
+	Since    time.Time `cbor:"102,keyasint,omitzero" json:",omitzero"`
 }
+
+// CommandEnd says how a one-off command has ended. Since Version 26.
+type CommandEnd struct {
+	Service string    `cbor:"1,keyasint"`
+	Node    string    `cbor:"2,keyasint"`
+	By      string    `cbor:"3,keyasint,omitempty"`
+	Since   time.Time `cbor:"4,keyasint"`
+	Exit    Exit      `cbor:"5,keyasint"`
+	// WasSeen says that the command's caller has got the exit code.
+	WasSeen bool `cbor:"6,keyasint,omitempty"`
+}
+
+// MaxCommandEnds is how many ends of one-off commands a system keeps, of those that their callers have seen and of the others.
+const MaxCommandEnds = 16
 
 // BeginOneOff is the command that records a one-off container. Since Version 25.
 type BeginOneOff struct {
 	OneOff OneOff `cbor:"1,keyasint"`
+	// Saved has the snapshots that were taken because its image is not deployed yet, by custody key. Since Version 26.
+	Saved map[string]SavedData `cbor:"2,keyasint,omitempty" json:",omitempty"`
 }
 
 // EndOneOff is the command that ends a one-off container, or reports its end. Since Version 25.
 type EndOneOff struct {
 	Key string `cbor:"1,keyasint"`
+	// Exit and WasSeen are as in CommandEnd. Exit is nil if no command has run. Since Version 26.
+	Exit    *Exit `cbor:"2,keyasint,omitempty" json:",omitempty"`
+	WasSeen bool  `cbor:"3,keyasint,omitempty" json:",omitempty"`
 }
 
 func (BeginOneOff) command() {}
 func (EndOneOff) command()   {}
 
-// OpenOneOffs yields the one-off containers that have not ended, of one node or, if node is "", of all.
+// Commands yields the one-off commands that have not ended, of one system or, if system is "", of all.
+func (s *State) Commands(system string) iter.Seq[*OneOff] {
+	return func(yield func(*OneOff) bool) {
+		for _, o := range s.OneOffs.Refs("") {
+			if !o.Ended && (system == "" || o.System == system) && !yield(o) {
+				return
+			}
+		}
+	}
+}
+
+// OpenOneOffs yields the containers of such commands that are no copies of a deployed instance, of one node or, if node is "", of all.
 func (s *State) OpenOneOffs(node string) iter.Seq[*Instance] {
 	return func(yield func(*Instance) bool) {
 		for _, o := range s.OneOffs.Refs(node) {
-			if !o.Ended && !yield(&Instance{InstanceSpec: o.InstanceSpec, Addresses: o.Addresses}) {
+			if !o.Ended && o.Template == "" && !yield(&Instance{InstanceSpec: o.InstanceSpec, Addresses: o.Addresses}) {
 				return
 			}
 		}
@@ -52,10 +90,23 @@ func (s *State) OpenOneOff(key string) (o OneOff, ok bool) {
 	return o, ok && !o.Ended
 }
 
+// MayCommandGoOn reports whether nobody has ended a one-off command, and its node still has what it runs on.
+func (s *State) MayCommandGoOn(key string) bool {
+	o, isOpen := s.OpenOneOff(key)
+	return isOpen && !s.Nodes.At(o.Node).Down && (o.Template == "" || s.IsStillOnNode(o.Template))
+}
+
+// IsStillOnNode reports whether an instance, running or not, still has its packages, its user id and its data on its node.
+func (s *State) IsStillOnNode(key string) bool {
+	r, ok := s.Instances.Get(key)
+	hasData := !r.Managed || s.Custody.At(r.CustodyKey()).IsWith(r.InstanceSpec) || AwaitsFirstData(s, r)
+	return ok && hasData && !r.Moving() && !s.Nodes.At(r.Node).Down && (!r.Obsolete || r.Phase == Active)
+}
+
 func (t *tx) beginOneOff(c BeginOneOff) Result {
 	o, open := c.OneOff, 0
-	for r := range t.s.OpenOneOffs("") {
-		if r.System == o.System {
+	for other := range t.s.Commands("") {
+		if other.System == o.System {
 			open++
 		}
 	}
@@ -72,6 +123,7 @@ func (t *tx) beginOneOff(c BeginOneOff) Result {
 	default:
 		o.Addresses = oneOffAddresses(t.s, o.InstanceSpec)
 		t.s.OneOffs = t.s.OneOffs.Set(o.Key, o)
+		recordSavedBeforeCommand(t.s, o.Spec.Package, c.Saved)
 	}
 	return Result{}
 }
@@ -95,12 +147,30 @@ func (t *tx) endOneOff(c EndOneOff) Result {
 		return Result{}
 	}
 	t.s.OneOffs = t.s.OneOffs.Delete(c.Key)
+	if c.Exit != nil {
+		exit := Exit{Code: c.Exit.Code, At: c.Exit.At, Reason: cut(c.Exit.Reason, MaxOutput)}
+		t.recordCommandEnd(o, CommandEnd{Service: o.Service, Node: o.Node, By: o.By, Since: o.Since, Exit: exit, WasSeen: c.WasSeen})
+	}
 	if o.Spec.Launch.Mounts == "" || len(t.s.ServiceInstances(o.System, o.Service)) > 0 {
 		return Result{}
 	}
 	deleteOneOffs(t.s, func(old OneOff) bool { return old.Ended && old.System == o.System && old.Service == o.Service })
 	t.s.OneOffs = t.s.OneOffs.Set(c.Key, OneOff{InstanceSpec: o.InstanceSpec, Ended: true})
 	return Result{}
+}
+
+// recordCommandEnd counts the two kinds of ends apart, so that a frequent command from cron does not push out the end of one that nobody has watched.
+func (t *tx) recordCommandEnd(o OneOff, end CommandEnd) {
+	t.s.CommandEnds = t.s.CommandEnds.Set(SystemKey(o.System, t.index)+"/"+o.Key, end)
+	var alike []string
+	for key, other := range t.s.CommandEnds.Prefix(o.System + "/") {
+		if other.WasSeen == end.WasSeen {
+			alike = append(alike, key)
+		}
+	}
+	if len(alike) > MaxCommandEnds {
+		t.s.CommandEnds = t.s.CommandEnds.Delete(alike[0])
+	}
 }
 
 func deleteOneOffs(s *State, match func(OneOff) bool) {

@@ -88,7 +88,7 @@ func (t *tx) erasePreview(c ErasePreview) Result {
 	s.Previews = s.Previews.Delete(c.System)
 	s.Secrets, s.Keys, s.Policies = withoutRows(s.Secrets, c.System), withoutRows(s.Keys, c.System), withoutRows(s.Policies, c.System)
 	s.Mounts, s.Losses, s.Intents = withoutRows(s.Mounts, c.System), withoutRows(s.Losses, c.System), withoutRows(s.Intents, c.System)
-	s.DataRecords = withoutRows(s.DataRecords, c.System)
+	s.DataRecords, s.CommandEnds = withoutRows(s.DataRecords, c.System), withoutRows(s.CommandEnds, c.System)
 	if deployed {
 		last.Parent, last.Target, last.Undo, last.BeforeFailure, last.Secrets = 0, 0, 0, 0, nil
 		s.Intents = s.Intents.Set(SystemKey(c.System, last.Number), last)

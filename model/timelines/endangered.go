@@ -52,7 +52,15 @@ func Endangered(s *state.State, u Update) map[string]state.SavedData {
 		}
 	}
 	all, required := map[string]state.SavedData{}, u.dataReachedBy(withNewPackage)
+	var newPackages []string
+	for _, r := range withNewPackage {
+		newPackages = append(newPackages, r.Spec.Package)
+	}
 	for component := range u.dataReachedBy(changed) {
+		if snap, isSaved := s.SnapshotBeforeCommand(component, newPackages...); isSaved {
+			all[component] = state.SavedData{Snapshot: snap.Generation, ID: snap.ID, IsBeforeCommand: true}
+			continue
+		}
 		held, exists := s.Custody.Get(component)
 		if !exists {
 			continue

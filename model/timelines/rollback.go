@@ -42,6 +42,13 @@ func RollbackSnapshots(s *state.State, system string, target state.Intent) (snap
 	return snaps, slices.Compact(lack)
 }
 
+// SnapshotsBeforeCommands returns those of RollbackSnapshots that are older than their update, because a one-off command ran in its image first.
+func SnapshotsBeforeCommands(s *state.State, system string, target state.Intent) []state.Snapshot {
+	snaps, _ := RollbackSnapshots(s, system, target)
+	first := firstSavedAfter(s, system, target.Last)
+	return slices.DeleteFunc(snaps, func(snap state.Snapshot) bool { return !first[snap.CustodyKey()].IsBeforeCommand })
+}
+
 // firstSavedAfter returns, by custody key, the record of the first generation after a given one that has endangered the data. A deployment that
 // ended while it was being prepared has run nothing, and does not count.
 func firstSavedAfter(s *state.State, system string, generation uint64) map[string]state.SavedData {

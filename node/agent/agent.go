@@ -232,7 +232,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.removeStaleServerSockets()
 	var loops sync.WaitGroup
 	for _, loop := range []func(context.Context){a.loop, a.batch.Run, a.watchKeeper, a.instances.watchHealth, a.instances.watchStates, a.holdLease, a.watchQuorum, a.keepSnapshots, a.watchCallers, a.watchUse, a.Servers.watchServers,
-		a.Groups.Run, a.watchMounts, a.forgetAbandonedOneOffs, a.saveDataLeftByTakeOvers, a.Garbage.deleteDiscardedData, a.maintainMirrors, a.Verifier.Run, a.watchCollations, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
+		a.Groups.Run, a.watchMounts, a.endAbandonedOneOffs, a.saveDataLeftByTakeOvers, a.Garbage.deleteDiscardedData, a.maintainMirrors, a.Verifier.Run, a.watchCollations, a.Replication.Run, func(ctx context.Context) { a.modules.watch(ctx, a.cfg.Log, a.wake) }} {
 		loops.Go(func() { loop(ctx) })
 	}
 	loops.Wait()
@@ -279,7 +279,7 @@ func (a *Agent) loop(ctx context.Context) {
 	defer stop()
 	defer a.steps.Wait()
 	a.resumeLeaseFromKeeper(ctx)
-	a.instances.stopLeftoverOneOffsOnce(ctx)
+	a.takeOverCommandsOnce(ctx)
 	resume := sync.OnceFunc(func() {
 		a.instances.guardAll()
 		a.Locks.restore()

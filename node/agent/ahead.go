@@ -45,7 +45,7 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 		store, held, saved := query.NewestInstance(s, component), s.Custody.At(component), s.UpdateUnderWay(r.System).Saved[component]
 		isReplacedAnyway := held.Wanted != "" || s.Custody.At(held.Carrier).Wanted != "" // it is saved before the wanted snapshot replaces it
 		snap, _ := s.SavedSnapshot(component, saved)
-		isDone := snap.Before >= g.Number || !s.IsMember(held.Node) || store.Key == "" || reconcile.IsNewData(s, store)
+		isDone := snap.Before >= g.Number || saved.IsBeforeCommand || !s.IsMember(held.Node) || store.Key == "" || reconcile.IsNewData(s, store)
 		if onlyHoldsFiles && !own || isReplacedAnyway || isDone || s.PolicyOf(component).NotAtUpgrade {
 			continue
 		}

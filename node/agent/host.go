@@ -13,7 +13,7 @@ type host struct {
 	keeper       hostKeeper
 	boottime     func() time.Duration // the clock by which leases expire
 	openModules  func(paths) modules
-	sweepOneOffs func(context.Context) error
+	sweepOneOffs func(ctx context.Context, spared []string) error
 }
 
 // hostKeeper is the part of the process supervisor's client (keeper.Client) that the agent's loops, leases and snapshots need.

@@ -322,7 +322,7 @@ func (i *instances) stopInPlace(ctx context.Context, in activate.Instance) error
 }
 
 // sweep removes what a power cut left behind: run directories of dead instances, and the contents of stages. No step is running yet.
-func (i *instances) sweep(ctx context.Context) {
+func (i *instances) sweep(ctx context.Context, dirsInUse []string) {
 	warn := func(doing string, err error) {
 		if err != nil {
 			i.cfg.Log.Warn(doing, "err", err)
@@ -333,6 +333,9 @@ func (i *instances) sweep(ctx context.Context) {
 		warn("cannot delete the temporary files of a snapshot or a restore", data.Stage(dir).Sweep())
 	}
 	running := map[string]bool{}
+	for _, dir := range dirsInUse {
+		running[dir] = true
+	}
 	for _, m := range i.modules {
 		if !m.underKeeper {
 			continue // nothing of it runs

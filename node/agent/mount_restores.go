@@ -48,7 +48,9 @@ func (a *Agent) recordIfDescribed(ctx context.Context, v projectVolume, describe
 		return err
 	}
 	if points := a.mountPointsIn(v); files.Contents() != described.Contents { // a mount of a file leaves an empty one
-		files.Entries = slices.DeleteFunc(files.Entries, func(e listing.Entry) bool { return e.Mode.IsRegular() && e.Size == 0 && slices.Contains(points, e.Path) })
+		files.Entries = slices.DeleteFunc(files.Entries, func(e listing.Entry) bool {
+			return e.Mode.IsRegular() && e.Size == 0 && slices.Contains(points, e.Path)
+		})
 	}
 	if files.Contents() != described.Contents {
 		return nil

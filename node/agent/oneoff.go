@@ -25,16 +25,17 @@ import (
 // operation that needs those files unchanged must pause or exclude them here.
 type oneOffCommandTracker struct {
 	programs    process.OneOffs
-	cleanupOnce sync.Once // stops the instances that an earlier agent left, before the first start
+	cleanupOnce sync.Once // deals with the instances that an earlier agent left, before the first start
 
 	mu       sync.Mutex // guards the fields below
 	running  map[*oneOffCommand]bool
 	excluded map[stateName]int
 
-	attended sync.Map // the containers in State.OneOffs whose command has arrived, by key; the value is their *process.OneOff once they run
+	attended sync.Map // the records in State.OneOffs whose command has arrived, by key; the value is their *process.OneOff while they run, then their state.EndOneOff
 }
 
 type oneOffCommand struct {
+	record    string // its key in State.OneOffs, or ""
 	processID string // the id under which the keeper (process supervisor) knows the process
 	service   stateName
 	writes    []stateName
@@ -44,32 +45,43 @@ type oneOffCommand struct {
 	outlastsStarts bool
 }
 
-// RunOneOff calls run with a temporary instance that resembles r but gets no connections. r is a deployed instance, or one of State.OneOffs. run must
-// return when its context ends.
-func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, run func(context.Context, process.OneOff) error) error {
-	return a.runOneOff(ctx, r, "", run)
+// OneOffCommand is what runs in a temporary instance.
+type OneOffCommand struct {
+	// Record is its key in State.OneOffs. It is empty for cp, and if the cluster could not record the command.
+	Record     string
+	IsDetached bool
+	// Run must return when its context ends.
+	Run func(context.Context, process.OneOff) (code int, err error)
+}
+
+// RunOneOff runs a command in a temporary instance that resembles r but gets no connections, and records its end. r is a deployed instance, or one of
+// State.OneOffs.
+func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, c OneOffCommand) (code int, err error) {
+	if _, isTaken := a.instances.oneOffs.attended.LoadOrStore(c.Record, nil); isTaken && c.Record != "" {
+		return 0, &api.Error{Code: api.CodeConflict, Where: r.Service, Message: "another command already uses this container"}
+	}
+	code, err = a.runOneOff(ctx, r, "", c)
+	a.recordEndOfCommand(r.InstanceSpec, c, code, err)
+	return code, err
 }
 
 // runOneOff gives the instance a fresh writable layer, unless layerDir is that of r.
-func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string, run func(context.Context, process.OneOff) error) error {
+func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string, c OneOffCommand) (code int, err error) {
 	i, s := a.instances, a.cfg.Replica.State()
-	i.stopLeftoverOneOffsOnce(context.WithoutCancel(ctx))
+	a.takeOverCommandsOnce(context.WithoutCancel(ctx))
 	spec, isRecorded := r.InstanceSpec, s.OneOffs.Has(r.Key)
 	if !isRecorded {
 		spec.Key += "-" + rand.Text()[:8]
-	} else if _, isTaken := i.oneOffs.attended.LoadOrStore(r.Key, nil); isTaken {
-		return &api.Error{Code: api.CodeConflict, Where: r.Service, Message: "another command already uses this container"}
 	}
-	defer a.ForgetOneOff(r.Key)
 	disk.ReleaseSpareForContainer(a.cfg.Dir) // the command may be the only way to delete what fills the disk
 	checks := []hook{{"await mirror", i.awaitMirror}, {"check state directory", i.checkStateDir}, {"check disks", i.checkDisksOfHostPaths}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"fetch packages", i.fetchPackages},
 		{"create host paths", i.createHostPaths}, {"await the owner of its network", a.awaitSharedNetworkContainer}, {"bring the project's edits", a.prepareMountsOf}, {"await routes", a.awaitRoutesOf},
 		{"create its data", a.createFirstData}}
 	if err := a.runHooks(ctx, checks, s, r); err != nil {
-		return err
+		return 0, err
 	}
 	if _, err := i.stage(r.InstanceSpec).RestoringIn(ownerEpochForRestoreMarker(s, r)); r.Managed && err == nil {
-		return dataInUseError(r.Service)
+		return 0, dataInUseError(r.Service)
 	}
 	in := i.of(s, spec, r.Claim)
 	if isRecorded { // as under Docker, it gets anonymous volumes of its own
@@ -82,7 +94,7 @@ func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string
 	if r.Exclusive && !in.Exclusive {
 		go a.cancelOneOffWhenOffline(ctx, end)
 	}
-	o := &oneOffCommand{processID: i.oneOffs.programs.StartID(in), service: stateName{r.System, r.Service}, writes: writableDependencies(s, r), cancel: end, done: make(chan struct{})}
+	o := &oneOffCommand{record: c.Record, processID: i.oneOffs.programs.StartID(in), service: stateName{r.System, r.Service}, writes: writableDependencies(s, r), cancel: end, done: make(chan struct{})}
 	if in.LayerDir = layerDir; layerDir != "" {
 		o.writes = append(o.writes, stateName{r.System, layerName(spec)})
 	}
@@ -93,26 +105,25 @@ func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string
 	unlock := a.paused.Lock(snapshotWriterKey(s, r)) // wait for a running snapshot, which would not pause the new process
 	if err := i.oneOffs.add(o); err != nil {
 		unlock()
-		return err
+		return 0, err
 	}
-	defer func() {
-		if err := i.oneOffs.programs.Stop(context.WithoutCancel(ctx), in); err != nil {
-			a.cfg.Log.Warn("cannot stop the temporary instance of a one-off command", "service", r.Service, "err", err)
-		}
-		i.oneOffs.remove(o)
-	}()
+	defer i.stopOneOff(ctx, in, o)
 	if layerDir != "" {
 		if err := i.checkLayerUnused(ctx, r); err != nil {
 			unlock()
-			return err
+			return 0, err
 		}
 	}
 	started, err := i.oneOffs.programs.Start(ctx, in)
-	if unlock(); err == nil && ctx.Err() == nil {
-		i.oneOffs.attended.CompareAndSwap(r.Key, nil, &started)
-		err = run(ctx, started)
+	if unlock(); err == nil && c.IsDetached {
+		started.Outcome, err = i.noteDetached(in, o, s.Index, r.Exclusive && !in.Exclusive)
+		defer started.Outcome.Close()
 	}
-	return cmp.Or(context.Cause(ctx), err)
+	if err == nil && ctx.Err() == nil {
+		i.oneOffs.attended.CompareAndSwap(c.Record, nil, &started)
+		code, err = c.Run(ctx, started)
+	}
+	return code, cmp.Or(context.Cause(ctx), err)
 }
 
 // RunningOneOff returns a container of State.OneOffs that runs on this node, or nil.
@@ -120,6 +131,15 @@ func (a *Agent) RunningOneOff(key string) *process.OneOff {
 	value, _ := a.instances.oneOffs.attended.Load(key)
 	started, _ := value.(*process.OneOff)
 	return started
+}
+
+// EndOneOff ends a command of State.OneOffs in the name of a person, and reports whether it ran.
+func (a *Agent) EndOneOff(key, by string) bool {
+	all := a.instances.oneOffs.find(func(o *oneOffCommand) bool { return o.record == key })
+	for _, o := range all {
+		o.cancel(&api.Error{Code: api.CodeAborted, Message: "the command was killed by " + by})
+	}
+	return len(all) > 0
 }
 
 // snapshotWriterKey returns the key of the instance that a snapshot pauses together with a one-off instance like r.
@@ -172,44 +192,6 @@ func (a *Agent) awaitRoutesOf(ctx context.Context, s *state.State, _ state.Insta
 	return nil
 }
 
-// ForgetOneOff has a container removed from State.OneOffs, if it is there. It does not wait, so that a lost quorum delays no command's end.
-func (a *Agent) ForgetOneOff(key string) {
-	if _, open := a.cfg.Replica.State().OpenOneOff(key); !open {
-		a.instances.oneOffs.attended.Delete(key)
-		return
-	}
-	go func() {
-		defer a.instances.oneOffs.attended.Delete(key)
-		_ = proposeAndAwait(context.Background(), a.cfg.Replica, state.EndOneOff{Key: key}, 10*time.Second) // forgetAbandonedOneOffs tries again
-	}()
-}
-
-// oneOffPatience is how long a recorded container waits for its command.
-const oneOffPatience = time.Minute
-
-// forgetAbandonedOneOffs ends the records whose command has never come, or has ended with an earlier agent.
-func (a *Agent) forgetAbandonedOneOffs(ctx context.Context) {
-	unattended := func() (keys []string) {
-		for r := range a.cfg.Replica.State().OpenOneOffs(a.cfg.Node) {
-			if _, ok := a.instances.oneOffs.attended.Load(r.Key); !ok {
-				keys = append(keys, r.Key)
-			}
-		}
-		return keys
-	}
-	for ctx.Err() == nil {
-		wait.While(ctx, a.cfg.Replica.Watch, func() bool { return len(unattended()) == 0 })
-		before := unattended()
-		wait.For(ctx, oneOffPatience)
-		for _, key := range unattended() {
-			if slices.Contains(before, key) && ctx.Err() == nil {
-				a.removeTemporaryData(a.instances.dir.state(a.cfg.Replica.State().OneOffs.At(key).System, temporaryDataPrefix+filepath.Base(key)))
-				a.ForgetOneOff(key)
-			}
-		}
-	}
-}
-
 // cancelOneOffWhenOffline ends a one-off command that has no lease once the node is cut off, because another node may then take the service over.
 func (a *Agent) cancelOneOffWhenOffline(ctx context.Context, end context.CancelCauseFunc) {
 	for ctx.Err() == nil && !a.isOffline() {
@@ -223,15 +205,6 @@ func (a *Agent) cancelOneOffWhenOffline(ctx context.Context, end context.CancelC
 func (a *Agent) ServesDatabase(r state.Instance) bool {
 	_, is := a.instances.databaseOf(a.cfg.Replica.State(), r.InstanceSpec)
 	return is && r.Phase.Alive()
-}
-
-func (i *instances) stopLeftoverOneOffsOnce(ctx context.Context) {
-	i.oneOffs.cleanupOnce.Do(func() {
-		if err := i.host.sweepOneOffs(ctx); err != nil {
-			i.cfg.Log.Debug("cannot stop the temporary instances of isonomia run", "err", err) // a newly started keeper (process supervisor) has no leftover one-off instances
-		}
-		i.sweep(ctx)
-	})
 }
 
 // writableDependencies returns the other services whose files an instance may write: its local dependencies that are plain files, such as volumes.

@@ -19,16 +19,16 @@ import (
 func layerName(r state.InstanceSpec) string { return "the container " + r.Label() }
 
 // RunInStoppedContainer is like RunOneOff, but the temporary instance also has the files that r's container has written outside its volumes.
-func (a *Agent) RunInStoppedContainer(ctx context.Context, r state.Instance, run func(context.Context, process.OneOff) error) error {
+func (a *Agent) RunInStoppedContainer(ctx context.Context, r state.Instance, run func(context.Context, process.OneOff) (int, error)) (code int, err error) {
 	name := diff.LayerDirName(r.InstanceSpec)
 	switch {
 	case name == "":
-		return a.RunOneOff(ctx, r, run)
+		return a.runOneOff(ctx, r, "", OneOffCommand{Run: run})
 	case r.OnDemand != nil && !r.IsJob() && r.Halted == "": // the keeper may wake it at any moment
-		return &api.Error{Code: api.CodeConflict, Where: r.Service, Message: r.Service + " is sleeping", Hint: "Connect to the service to wake it, or stop it: isonomia stop " + r.Service}
+		return 0, &api.Error{Code: api.CodeConflict, Where: r.Service, Message: r.Service + " is sleeping", Hint: "Connect to the service to wake it, or stop it: isonomia stop " + r.Service}
 	}
 	defer a.instances.layers.borrowed.Lock(name)()
-	return a.runOneOff(ctx, r, filepath.Join(a.instances.dir.writableLayersDir(), name), run)
+	return a.runOneOff(ctx, r, filepath.Join(a.instances.dir.writableLayersDir(), name), OneOffCommand{Run: run})
 }
 
 // checkLayerUnused fails if a program runs on the writable layer of r.

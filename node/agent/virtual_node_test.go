@@ -63,7 +63,7 @@ func (m *machine) startAgent() {
 	l := &life{machine: m}
 	l.ctx, l.die = context.WithCancel(context.Background())
 	log := slog.New(slog.NewTextHandler(l, nil))
-	h := host{keeper: steppedKeeper{m.keeper, l}, boottime: m.site.boottime, openModules: l.openModules, sweepOneOffs: func(context.Context) error { return nil }}
+	h := host{keeper: steppedKeeper{m.keeper, l}, boottime: m.site.boottime, openModules: l.openModules, sweepOneOffs: func(context.Context, []string) error { return nil }}
 	l.Agent = newOn(h, Config{
 		Dir: m.dir, Packages: filepath.Join(m.dir, "packages"), Node: m.id, Name: m.name, Log: log,
 		Replica: l, Leader: l.leader, AskLease: l.askLease, Peers: rpc.NewClient(l.dial), Probe: l.probe,

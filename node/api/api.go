@@ -217,6 +217,13 @@ type Status struct {
 	// Deployed is the deployment whose model runs: the newest that has settled. It is absent before the first, and in a WatchEvent.
 	Deployed *Deployed `json:"deployed,omitempty"`
 
+	// OneOffs has the last commands of isonomia run that have ended, oldest first, and then those that are running.
+	OneOffs []OneOffStatus `json:"one_offs,omitempty"`
+	// Finishing says what the cluster still has to do for an accepted command, such as deleting data. The system has not settled until then.
+	Finishing string `json:"finishing,omitempty"`
+	// Importing says that it copies host paths for a deployment that has not begun yet.
+	Importing bool `json:"importing,omitempty"`
+
 	Condition Condition       `json:"condition"`
 	Summary   string          `json:"summary"` // one line for people
 	Services  []ServiceStatus `json:"services"`
@@ -590,6 +597,27 @@ type DeployRequest struct {
 	// Secrets has the values of the plan's new secrets, if Plan.TakesSecrets. They are set together with the generation, and
 	// taken back if it fails or is aborted.
 	Secrets map[string][]byte `json:"secrets,omitempty"`
+	// Deletes, for an undeploy, has the cluster delete data once the services have stopped. POST /v1/gc with the same proposal waits for that.
+	Deletes *Deletion `json:"deletes,omitempty"`
+	// HostPaths are copied into their volumes first, while the services that write to them are stopped. The answer comes when the deployment begins.
+	// Until the files have arrived, Imports has "coming" for each of these volumes.
+	HostPaths []HostPathImport `json:"host_paths,omitempty"`
+}
+
+// Deletion names the data that an undeploy deletes.
+type Deletion struct {
+	Services    []string `json:"services"`
+	KeepsSystem bool     `json:"keeps_system,omitempty"` // as in GCRequest
+}
+
+// HostPathImport is a path of a node whose files a volume gets.
+type HostPathImport struct {
+	Volume string `json:"volume"`
+	// Service and Server are as in ImportRequest.
+	Service string `json:"service"`
+	Server  bool   `json:"server,omitempty"`
+	Node    string `json:"node"`
+	Path    string `json:"path"`
 }
 
 // DeployReply says which generation was made. Unchanged means that there was nothing to do and nothing was written.

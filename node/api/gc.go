@@ -19,6 +19,8 @@ type GCRequest struct {
 	Packages   bool `json:"packages,omitempty"`   // also delete unused packages and build outputs, of all systems
 	// KeepsSystem spares the secrets and the expiry of a temporary system whose last service and data are removed.
 	KeepsSystem bool `json:"keeps_system,omitempty"`
+	// Proposal is that of an undeploy with DeployRequest.Deletes. The request then only waits for that deletion, and returns its result.
+	Proposal string `json:"proposal,omitempty"`
 	// Planned is the answer to a dry run. If it is set, no data go that it does not name.
 	Planned *GC `json:"planned,omitempty"`
 }

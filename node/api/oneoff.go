@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"time"
 )
 
 // OneOffRequest is the body of POST /v1/run and of POST /v1/run/plan.
@@ -27,6 +28,8 @@ type BeginOneOffRequest struct {
 	// Node and Index are as in ExecRequest.
 	Node  string `json:"node,omitempty"`
 	Index *int   `json:"index,omitempty"`
+	// NoSnapshot runs a command in an image that is not deployed yet without the snapshots that its deployment would take.
+	NoSnapshot bool `json:"no_snapshot,omitempty"`
 	// Secrets has the values that differ from the system's. Only this container gets them.
 	Secrets map[string][]byte `json:"secrets,omitempty"`
 	DryRun  bool              `json:"dry_run,omitempty"`
@@ -69,4 +72,17 @@ func (c *Client) PlanOneOff(ctx context.Context, req OneOffRequest) (OneOffPlan,
 // RunOneOff is like Exec, but runs the command in a temporary instance of the service, which is removed when the command exits.
 func (c *Client) RunOneOff(ctx context.Context, req OneOffRequest, s ExecStreams) (code int, err error) {
 	return c.session(ctx, "/v1/run", req, s)
+}
+
+// OneOffStatus is a command of isonomia run that is running, or has ended.
+type OneOffStatus struct {
+	Service string    `json:"service"`
+	Node    string    `json:"node"`
+	By      string    `json:"by,omitempty"`
+	Since   time.Time `json:"since,omitzero"`
+	// Exit is absent while the command runs. Its code is 255 if the command was ended early, or if its end is not known.
+	Exit   *Exit  `json:"exit,omitempty"`
+	Reason string `json:"reason,omitempty" text:"message"` // of such an end
+	// Unattended says that no caller has got the exit code, as with run --detach.
+	Unattended bool `json:"unattended,omitempty"`
 }

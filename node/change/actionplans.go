@@ -127,6 +127,7 @@ func (n *Restorer) PreviewRestore(ctx context.Context, req api.RestoreRequest) (
 		p, err := restorePlan(n.withNomineeOf(ctx, s, req), req)
 		r, _ := reconcile.StateInstance(s, req.System, req.Service) // the error is ignored: without an instance the plan promotes no replica, so r is not used
 		n.warnAboutPromotionCandidate(ctx, s, r.DataKey(), &p)
+		p.Warnings = append(p.Warnings, plan.DescribeCommandsEndedByRestore(s, req.System, append(req.With.Services(), req.Service))...)
 		if err == nil {
 			err = n.addHostPathChange(ctx, s, req, &p)
 		}

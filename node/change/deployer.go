@@ -49,6 +49,7 @@ type Deployer struct {
 
 	proposed sync.Map // the keys are *api.PlanRequest: those of Deploy under way
 	queues   deployQueues
+	copying  sync.Map // by system: a function that returns the api.Transfer of the import that this node carries out
 }
 
 // Authorizer refuses a plan if the caller may not let a system use these resources of other systems or of the machine.
@@ -146,6 +147,9 @@ func (n *Deployer) Deploy(ctx context.Context, req api.DeployRequest, authorize 
 	if req.Proposal == "" || len(req.Proposal) > 64 {
 		return api.DeployReply{}, &api.Error{Code: api.CodeUsage, Message: "the request needs a proposal id of 1 to 64 characters"}
 	}
+	if kind := cmp.Or(req.Kind, state.KindDeploy); req.Deletes != nil && kind != state.KindUndeploy || len(req.HostPaths) > 0 && kind != state.KindDeploy {
+		return api.DeployReply{}, &api.Error{Code: api.CodeUsage, Message: "only an undeploy can delete data, and only a deploy can import host paths"}
+	}
 	n.proposed.Store(&req.PlanRequest, nil)
 	defer n.proposed.Delete(&req.PlanRequest)
 	if err := n.Content.ReplicateFor(ctx, cluster.SystemOf(req.System), slices.Collect(maps.Values(req.Packages))); err != nil {
@@ -160,6 +164,9 @@ func (n *Deployer) Deploy(ctx context.Context, req api.DeployRequest, authorize 
 		return api.DeployReply{}, err
 	}
 	rep, err := n.submit(ctx, Submission{DeployRequest: req, Schemas: schemas, Origin: n.Cluster.Self})
+	if err == nil && len(req.HostPaths) > 0 && rep.Generation == 0 {
+		rep, err = n.awaitDeploymentOfImport(ctx, cluster.SystemOf(req.System), req.Proposal, rep.Index)
+	}
 	if err == nil {
 		n.Cluster.AwaitIndex(ctx, rep.Index)
 	}
@@ -174,6 +181,8 @@ type Submission struct {
 	Schemas map[string]state.Schema `json:"schemas,omitempty"`
 	// Useless is the key of a failing instance that its node wants replaced. No person saw a plan for that.
 	Useless string `json:"useless,omitempty"`
+
+	isOfTask bool // it is a step of an accepted command, so it has had its turn and its approval
 }
 
 // planRequest composes the request on a State.
@@ -222,6 +231,12 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 	if p, done := s.Proposals.Get(req.Proposal); done {
 		return api.DeployReply{System: system, Generation: p.Result.Generation, Intent: p.Result.Intent, Index: p.Index}, nil
 	}
+	if s.Tasks.At(system).ID == req.Proposal && len(req.HostPaths) > 0 { // a retry
+		return api.DeployReply{System: system, Index: s.Index}, nil
+	}
+	if (req.Deletes != nil || len(req.HostPaths) > 0) && !s.IsUpgraded() {
+		return api.DeployReply{}, UpgradeUnfinished(s)
+	}
 	u, err := planRequest(s, req)
 	if err != nil {
 		return api.DeployReply{}, err
@@ -230,6 +245,8 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 	defer n.queues.admitted.RUnlock()
 	sys, first := s.Systems.At(system), n.queues.waitsFor(s, system, u.draft.Kind, req.Ticket, time.Now())
 	switch {
+	case u.same && req.Deletes != nil: // an earlier undeploy has removed the services, or is removing them
+		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}, n.beginTask(ctx, system, deletionTask(req, sys.Intent))
 	case u.same:
 		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true},
 			cmp.Or(n.storePreviewTerms(ctx, u.terms), n.updateComposeProject(ctx, s, req, u.draft.Source))
@@ -239,6 +256,7 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 			Hint:    "To run both, deploy under another name: --system NAME. To replace the running services, add --replace."}
 	case req.Useless != "":
 		req.By = state.ByCluster
+	case req.isOfTask:
 	case first != "":
 		return api.DeployReply{}, &api.Error{Code: api.CodeStale, Where: system, Message: "this change has to wait for " + first, Hint: "Try again when that has finished; see isonomia status."}
 	case req.Base != sys.Generation:
@@ -246,7 +264,13 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 	case req.Digest != u.plan.Digest:
 		return api.DeployReply{}, &api.Error{Code: api.CodeStale, Message: "the cluster changed since the plan was made", Hint: "Make a new plan, and review it."}
 	}
+	if len(req.HostPaths) > 0 {
+		return n.acceptImport(ctx, s, system, req)
+	}
 	d := u.draft
+	if req.Deletes != nil {
+		d.Task = new(deletionTask(req, 0))
+	}
 	d.ID, d.By, d.Why, d.At, d.Origin = req.Proposal, req.By, cmp.Or(req.Why, d.Why), at, cmp.Or(d.Origin, req.Origin)
 	if req.StopTimeout != nil {
 		d.StopTimeout = max(time.Duration(*req.StopTimeout)*time.Second, time.Millisecond)

@@ -76,6 +76,9 @@ func decideDrain(s *state.State, req api.DrainRequest, visible func(system strin
 	if node, err = cluster.MemberNamed(s, req.Node); err != nil {
 		return node, nil, err
 	}
+	if o := plan.CommandOn(s, node.ID); o != nil && !req.Undo && visible(o.System) {
+		return node, nil, commandInTheWay(s, o)
+	}
 	then = plan.WithNodes(s, func(n state.Node) state.Node { n.Draining = !req.Undo; return n }, node.ID)
 	for system := range s.Systems.All() {
 		if req.Undo || !visible(system) {

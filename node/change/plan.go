@@ -56,6 +56,21 @@ type change struct {
 
 // planChange composes the requested change on a State. schemas are those of the request's packages.
 func planChange(s *state.State, req api.PlanRequest, schemas map[string]state.Schema) (change, error) {
+	u, err := planOfKind(s, req, schemas)
+	if err != nil {
+		return u, err
+	}
+	ended, inTheWay := plan.CommandsEndedBy(s, u.plan)
+	if inTheWay != nil {
+		return change{}, commandInTheWay(s, inTheWay)
+	}
+	for _, o := range ended {
+		u.plan.Warnings = append(u.plan.Warnings, plan.DescribeCommand(s, o)+" is still running, and ends with this change")
+	}
+	return u, nil
+}
+
+func planOfKind(s *state.State, req api.PlanRequest, schemas map[string]state.Schema) (change, error) {
 	system := cluster.SystemOf(req.System)
 	if err := cluster.CheckSystem(system); err != nil {
 		return change{}, err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/wait"
@@ -51,6 +52,13 @@ const startPatience = 10 * time.Second
 // Restore restores one service, or several together, and returns when that has succeeded or failed.
 func (n *Restorer) Restore(ctx context.Context, req api.RestoreRequest) (api.Restored, error) {
 	req.System, req.By = cluster.SystemOf(req.System), access.Asker(ctx, req.By)
+	warnings := plan.DescribeCommandsEndedByRestore(n.Cluster.State(), req.System, append(req.With.Services(), req.Service))
+	done, err := n.restoreAsAsked(ctx, req)
+	done.Warning = strings.Trim(strings.Join(append(warnings, done.Warning), "; "), "; ")
+	return done, err
+}
+
+func (n *Restorer) restoreAsAsked(ctx context.Context, req api.RestoreRequest) (api.Restored, error) {
 	n.awaitStart(ctx, req)
 	if len(req.With.All()) > 0 {
 		return n.restoreTogether(ctx, req)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -70,6 +71,11 @@ func planRollback(s *state.State, system string, req api.PlanRequest) (change, e
 	u.same = u.same && s.Systems.At(system).Settled == target.Number && len(restored) == 0
 	u.changesSecrets = len(restored) > 0
 	u.plan.Notes = slices.Insert(u.plan.Notes, 0, describeRollbackTarget(s, target))
+	if req.WithState {
+		for _, snap := range timelines.SnapshotsBeforeCommands(s, system, target) {
+			u.plan.Notes = append(u.plan.Notes, fmt.Sprintf("the data of %s goes back by %v, to the moment before a one-off command first ran in the new image", snap.Service, time.Since(snap.At).Round(time.Second)))
+		}
+	}
 	u.plan.Warnings = append(u.plan.Warnings, secrets.Warnings(req.KeepSecrets)...)
 	u.plan.Notes = append(u.plan.Notes, secrets.Notes(req.KeepSecrets)...)
 	if len(withdrawn) > 0 {

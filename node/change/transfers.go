@@ -22,6 +22,9 @@ func (n *Deployer) Transfers(ctx context.Context, system string) []api.Transfer 
 			ours = append(append(ours, inst.CustodyKey()), inst.Spec.Packages()...)
 		}
 	}
+	if s.Tasks.At(system).IsCopying() {
+		nodes, ours = append(nodes, n.Cluster.Raft.Leader()), append(ours, system)
+	}
 	slices.Sort(nodes)
 	all := []api.Transfer{}
 	for _, a := range rpc.Each(slices.Compact(nodes), func(id string) ([]api.Transfer, error) { return n.transfersTo(ctx, id) }) {
@@ -52,6 +55,9 @@ func (n *Deployer) transfersTo(ctx context.Context, node string) ([]api.Transfer
 	all, err := n.Content.TransfersTo(ctx, node)
 	if node == n.Cluster.Self {
 		all = append(all, n.Agent.LocalCopies()...)
+		for _, progress := range n.copying.Range {
+			all = append(all, progress.(func() api.Transfer)())
+		}
 		for _, c := range n.Agent.Replication.Clones() {
 			all = append(all, api.Transfer{Kind: api.TransferSnapshot, Of: c.Component, Done: c.Done, Total: c.Total}) // a replica's clone is shown as a snapshot transfer, because it copies a base backup
 		}

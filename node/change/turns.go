@@ -16,6 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 const (
@@ -49,7 +50,7 @@ func (q *deployQueues) ask(s *state.State, req api.TurnRequest, now time.Time) {
 		queue = queue.Without(req.Ticket, now)
 	} else {
 		_, isBusy := state.RunningChange(s, req.System, req.Kind)
-		isBusy = isBusy || q.deletions.HoldUp(s, req.System, req.Kind, now)
+		isBusy = isBusy || q.deletions.HoldUp(req.System, req.Kind, now) || s.HoldingTask(req.System, req.Kind) != nil
 		queue = queue.With(reconcile.Waiter{Ticket: req.Ticket, By: req.By, Since: now.Add(-req.Waited)}, isBusy, now)
 	}
 	if q.bySystem == nil {
@@ -65,9 +66,12 @@ func (q *deployQueues) waitsFor(s *state.State, system, kind, ticket string, now
 	if g, running := state.RunningChange(s, system, kind); running {
 		return describeRunningChange(g)
 	}
+	if k := s.HoldingTask(system, kind); k != nil {
+		return view.DescribeTask(*k)
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.deletions.HoldUp(s, system, kind, now) {
+	if q.deletions.HoldUp(system, kind, now) {
 		return "the deletion of undeployed data"
 	}
 	if first, waits := q.bySystem[system].Ahead(ticket, now); waits && isQueued(kind) {
@@ -89,9 +93,9 @@ func (q *deployQueues) recordDeletion(_ context.Context, d reconcile.Deletion) (
 	return rpc.None{}, nil
 }
 
-// HoldForDeletion makes the deployments and rollbacks of a system wait until release is called. after is as in reconcile.Deletion.
-func (n *Deployer) HoldForDeletion(ctx context.Context, system string, after uint64) (release func()) {
-	d := reconcile.Deletion{ID: rand.Text(), System: system, After: after}
+// HoldForDeletion makes the deployments and rollbacks of a system wait until release is called.
+func (n *Deployer) HoldForDeletion(ctx context.Context, system string) (release func()) {
+	d := reconcile.Deletion{ID: rand.Text(), System: system}
 	report := func() {
 		// A cancelled report could arrive after the last one. An error stops nothing: no deployment begins without a leader either, and a
 		// deletion may be what frees a full disk.
@@ -145,7 +149,8 @@ func (n *Deployer) awaitRunningChange(ctx context.Context, req api.DeployRequest
 	for deadline := time.Now().Add(waitWithoutTicket); ctx.Err() == nil && time.Now().Before(deadline); wait.Until(ctx, deadline, changed) {
 		s := n.Cluster.Raft.State()
 		g, running := state.RunningChange(s, cluster.SystemOf(req.System), req.Kind)
-		if !running || g.Number > req.Base { // the plan is stale, or this request is a repetition and has made that generation
+		k := s.HoldingTask(cluster.SystemOf(req.System), req.Kind)
+		if isHeld := k != nil && k.ID != req.Proposal; !running && !isHeld || g.Number > req.Base { // the plan is stale, or this request is a repetition and has made that generation
 			return
 		}
 	}

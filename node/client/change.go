@@ -112,17 +112,10 @@ type Deployment struct {
 	prepared         *preparation
 	only             []string      // the services that a deploy is about; empty means all
 	last             api.Status    // the last that Watch saw
-	gcRequest        api.GCRequest // the request that deletes the undeployed services' data
-	deletion         *api.Sequence // the undeploy and data deletion requests; nil until they are sent
-	stoppedForImport []string      // the services that Submit has stopped to copy their host paths
-	output           logCursor     // how much of a job's output has been passed on
-}
-
-// Close releases the connection that a change with DeleteState holds. The change itself continues in the cluster.
-func (d *Deployment) Close() {
-	if d.deletion != nil {
-		d.deletion.Close()
-	}
+	deletes          *api.Deletion // the data that an undeploy deletes
+	proposal         string
+	importsHostPaths bool
+	output           logCursor // how much of a job's output has been passed on
 }
 
 // Plan returns what a change would do.
@@ -138,7 +131,6 @@ func (c *Client) Apply(ctx context.Context, ch *Change) (api.DeployReply, error)
 	if err != nil {
 		return api.DeployReply{}, err
 	}
-	defer d.Close()
 	if !d.Finished {
 		_, err = c.Watch(ctx, d)
 	}
@@ -149,7 +141,7 @@ func (c *Client) Apply(ctx context.Context, ch *Change) (api.DeployReply, error)
 }
 
 // Submit plans a change, asks for approval, and returns once the cluster has accepted it. The change is made only once, even if a lost reply causes
-// it to be sent again. The caller must close the Deployment.
+// it to be sent again.
 func (c *Client) Submit(ctx context.Context, ch *Change) (*Deployment, error) {
 	d := &Deployment{Kind: cmp.Or(ch.Request.Kind, api.KindDeploy)}
 	err := c.prepareDataDeletion(ctx, ch, d)
@@ -157,8 +149,6 @@ func (c *Client) Submit(ctx context.Context, ch *Change) (*Deployment, error) {
 		err = c.proposeChange(ctx, ch, d)
 	}
 	if err != nil {
-		d.Close()
-		c.startStoppedForImport(ctx, ch.Request.System, d)
 		return nil, err
 	}
 	d.System, d.only = cmp.Or(d.System, ch.Request.System), ch.Request.Only
@@ -176,7 +166,7 @@ func (c *Client) Submit(ctx context.Context, ch *Change) (*Deployment, error) {
 			d.Services = slices.Concat(ch.Request.Services, ch.Others(d.Plan))
 		}
 	}
-	d.Finished = d.Unchanged && (d.Intent == 0 || d.deletion == nil && (d.Plan.Settled != nil || !c.isDeploying(ctx, d.System)))
+	d.Finished = d.Unchanged && (d.Intent == 0 || d.deletes == nil && (d.Plan.Settled != nil || !c.isDeploying(ctx, d.System)))
 	return d, nil
 }
 
@@ -205,16 +195,19 @@ func (c *Client) prepareDataDeletion(ctx context.Context, ch *Change, d *Deploym
 	if d.Kind != api.KindUndeploy {
 		return &api.Error{Code: api.CodeUsage, Message: "only an undeploy can delete data, not a " + d.Kind}
 	}
-	d.gcRequest = api.GCRequest{System: cmp.Or(ch.Request.System, api.DefaultSystem), Services: ch.Request.Services, Undeployed: true, KeepsSystem: ch.KeepsSystem}
+	d.deletes = &api.Deletion{Services: ch.Request.Services, KeepsSystem: ch.KeepsSystem}
 	if len(ch.DeleteOnly) > 0 {
-		d.gcRequest.Services = ch.DeleteOnly
+		d.deletes.Services = ch.DeleteOnly
 	}
-	if len(d.gcRequest.Services) > 0 {
+	if len(d.deletes.Services) > 0 {
 		return nil
 	}
-	status, err := c.API.Status(ctx, d.gcRequest.System, false)
+	status, err := c.API.Status(ctx, cmp.Or(ch.Request.System, api.DefaultSystem), false)
 	for _, svc := range status.Services {
-		d.gcRequest.Services = append(d.gcRequest.Services, svc.Name)
+		d.deletes.Services = append(d.deletes.Services, svc.Name)
+	}
+	if len(d.deletes.Services) == 0 {
+		d.deletes = nil
 	}
 	return err
 }
@@ -252,8 +245,7 @@ func (c *Client) mergeAtTurn(ctx context.Context, place *queuePlace, ch *Change,
 	if err := ch.Merge(ctx); err != nil {
 		return err
 	}
-	d.Close()
-	d.deletion, d.gcRequest = nil, api.GCRequest{} // the merged change may delete other data, or none
+	d.deletes = nil // the merged change may delete other data, or none
 	return c.prepareDataDeletion(ctx, ch, d)
 }
 
@@ -262,16 +254,6 @@ func (c *Client) planAndSend(ctx context.Context, plans *planApprover, d *Deploy
 		return err
 	}
 	ch := plans.change
-	if p := ch.prepared; p != nil && len(p.deferredImports) > 0 {
-		plans.place.giveWay(ctx) // stopping the services is a change of its own
-		if err := p.importWhileStopped(ctx, ch, d); err != nil {
-			return err
-		}
-		plans.isNextApproved = true
-		if d.Plan, err = plans.nextApprovedPlan(ctx); err != nil {
-			return err
-		}
-	}
 	if p := ch.prepared; p != nil && len(p.copied) > 0 {
 		if err := p.fillCopy(ctx); err != nil {
 			return err
@@ -283,19 +265,25 @@ func (c *Client) planAndSend(ctx context.Context, plans *planApprover, d *Deploy
 	}
 	d.UpdatesProject = plans.updatesProject
 	if d.Plan.Settled != nil && !d.UpdatesProject && ch.Request.TTL == nil {
-		d.DeployReply = *d.Plan.Settled
+		d.DeployReply, d.deletes = *d.Plan.Settled, nil
 		return nil
 	}
 	if d.Kind == api.KindRun && len(ch.Request.Services) > 0 {
 		d.output.since = c.jobLogEndTime(ctx, cmp.Or(ch.Request.System, api.DefaultSystem), ch.Request.Services[0])
 	}
-	return c.sendPlan(ctx, ch, d, api.DeployRequest{PlanRequest: ch.Request, Proposal: newProposalID(), Base: d.Plan.Base, Digest: d.Plan.Digest, Why: ch.Why,
-		Replace: ch.Replace, Secrets: plans.requestSecrets, Ticket: plans.place.request.Ticket})
+	d.proposal = newProposalID()
+	req := api.DeployRequest{PlanRequest: ch.Request, Proposal: d.proposal, Base: d.Plan.Base, Digest: d.Plan.Digest, Why: ch.Why,
+		Replace: ch.Replace, Secrets: plans.requestSecrets, Ticket: plans.place.request.Ticket, Deletes: d.deletes}
+	if p := ch.prepared; p != nil && len(p.hostPathImports) > 0 {
+		req.HostPaths, d.importsHostPaths = p.hostPathImports, true
+		c.showNote("Stopping the services that write to the host paths, and copying the files. The cluster goes on without this command; isonomia abort ends it.")
+	}
+	return c.sendPlan(ctx, ch, d, req)
 }
 
 // sendPlan proposes a plan. If the reply is lost, it resends the proposal with the same id.
 func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, req api.DeployRequest) error {
-	whole, again := ctx, c.newBackoff(lostReplyTimeout)
+	again := c.newBackoff(lostReplyTimeout)
 	if ch.ProposalTimeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, max(ch.ProposalTimeout, minProposalTimeout), errProposalTimeout)
@@ -307,7 +295,8 @@ func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, req ap
 	})
 	for copied := ""; ; {
 		stop := c.reportTransfers(ctx, req.System)
-		err := c.sendProposalOnce(ctx, whole, req, d)
+		var err error
+		d.DeployReply, err = c.API.Deploy(ctx, req)
 		if last := stop(); last != "" && last != copied { // copying the packages has made progress, and the next attempt will resume it
 			copied, again = last, c.newBackoff(resumeTransferTimeout)
 		}
@@ -322,20 +311,6 @@ func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, req ap
 			return cmp.Or(ctx.Err(), lostReplyError(err))
 		}
 	}
-}
-
-// sendProposalOnce sends a proposal. If data is to be deleted, it sends the proposal and the deletion as one sequence, which the node finishes by
-// itself. ctx limits the proposal, and whole limits the deletion.
-func (c *Client) sendProposalOnce(ctx, whole context.Context, req api.DeployRequest, d *Deployment) (err error) {
-	if len(d.gcRequest.Services) == 0 {
-		d.DeployReply, err = c.API.Deploy(ctx, req)
-		return err
-	}
-	d.Close()
-	whole, cancel := context.WithCancel(whole)
-	defer context.AfterFunc(ctx, cancel)()
-	d.deletion = c.API.Sequence(whole, api.Step{Route: api.StepDeploy, Body: req}, api.Step{Route: api.StepGC, Body: d.gcRequest})
-	return d.deletion.Next(&d.DeployReply)
 }
 
 // proposalTimeoutError returns the error for a proposal that timed out. copied describes the last progress in copying packages, if any.
@@ -358,19 +333,27 @@ func newProposalID() string {
 }
 
 // Abort aborts a system's running deployment, and returns it. Watch then waits until the previous generation runs again, and returns api.CodeAborted.
+// An import of host paths that has not reached its deployment ends at once, and the Deployment is Finished.
 func (c *Client) Abort(ctx context.Context, system string) (*Deployment, error) {
 	system = cmp.Or(system, api.DefaultSystem)
 	entries, err := c.API.History(ctx, system, true)
 	if err != nil {
 		return nil, err
 	}
+	status, err := c.API.Status(ctx, system, true)
+	if err != nil {
+		return nil, err
+	}
 	entries = slices.DeleteFunc(entries, func(e api.HistoryEntry) bool { return e.Outcome != api.OutcomeRunning })
-	if len(entries) == 0 {
+	if len(entries) == 0 && !status.Importing {
 		return nil, &api.Error{Code: api.CodeConflict, Where: system, Message: "no deployment of system " + system + " is under way",
 			Hint: "to undo a finished deployment, use isonomia rollback"}
 	}
 	if err := c.API.Abort(ctx, api.AbortRequest{System: system, Proposal: newProposalID()}); err != nil {
 		return nil, err
+	}
+	if status.Importing {
+		return &Deployment{System: system, Generation: status.Generation, Kind: api.KindDeploy, Finished: true}, c.awaitEndOfTask(ctx, system)
 	}
 	newest := slices.MaxFunc(entries, func(a, b api.HistoryEntry) int { return cmp.Compare(a.Generation, b.Generation) })
 	return &Deployment{System: system, Generation: newest.Generation, Intent: newest.Intent, Kind: api.KindDeploy}, nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/phrase"
 )
@@ -18,7 +19,7 @@ import (
 func (c *Client) Finish(ctx context.Context, d *Deployment) (*api.GC, error) {
 	c.reportFailedContainers(d)
 	switch {
-	case d.deletion != nil && !d.Finished:
+	case d.deletes != nil && !d.Finished:
 		return c.awaitDataDeletion(ctx, d)
 	case d.Kind != api.KindDeploy && d.Kind != api.KindRollback:
 	case d.Finished:
@@ -66,15 +67,28 @@ func (c *Client) checkServicesOfDeadNodes(d *Deployment) error {
 }
 
 func (c *Client) awaitDataDeletion(ctx context.Context, d *Deployment) (*api.GC, error) {
-	var gc api.GC
-	err := d.deletion.Next(&gc)
-	if api.CodeOf(err) == api.CodeUnreachable { // the agent may have restarted and forgotten the pending data deletion, so request it again
-		gc, err = c.API.GC(ctx, d.gcRequest)
+	req := api.GCRequest{System: d.System, Services: d.deletes.Services, Undeployed: true, KeepsSystem: d.deletes.KeepsSystem, Proposal: d.proposal}
+	gc, err := c.API.GC(ctx, req)
+	for again := c.newBackoff(nodeReconnectTimeout); isTransient(err) && again.wait(ctx); {
+		gc, err = c.API.GC(ctx, req)
 	}
-	if err != nil {
+	switch {
+	case isTransient(err):
+		return nil, cmp.Or(ctx.Err(), amendError(err, "", "everything is stopped, and the cluster goes on deleting the data; see isonomia status"))
+	case err != nil:
 		return nil, cmp.Or(ctx.Err(), amendError(err, "", "everything is stopped; to delete the data, run the command again"))
 	}
 	return &gc, phrase.NotDeleted(gc)
+}
+
+// awaitEndOfTask waits until the cluster has done the rest of a command, such as starting the services that an import has stopped.
+func (c *Client) awaitEndOfTask(ctx context.Context, system string) error {
+	for again := c.newBackoff(nodeReconnectTimeout); ; wait.For(ctx, exitPollPause) {
+		status, err := c.API.Status(ctx, system, true)
+		if err == nil && status.Finishing == "" || err != nil && !(isTransient(err) && again.wait(ctx)) {
+			return err
+		}
+	}
 }
 
 // checkInstancesRunning returns an error if a deployed instance is not running. The parameter "but" is the prefix of the error message.

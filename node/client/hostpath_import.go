@@ -9,23 +9,19 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/intake"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
-	"github.com/isonomia-mesh/isonomia/internal/text/words"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
-	"github.com/isonomia-mesh/isonomia/node/client/poll"
 )
 
-// This file finds the files of the host paths that volumes_below turns into volumes, and imports those that are on a node. That import waits until
-// the plan is approved, because the services that write to the path must stop for it.
+// This file finds the files of the host paths that volumes_below turns into volumes, on a node or on this machine. The cluster itself imports
+// those of a node, as the first part of the deployment.
 
 // nodeSourcePrefix begins a source of --import that names the node with the files.
 const nodeSourcePrefix = "node:"
@@ -188,53 +184,6 @@ func checkAllUsersSwitch(m *config.Model, project *compose.Model) error {
 	return nil
 }
 
-// importWhileStopped stops the services that write to the host paths, and imports the files. It records in d which services it has stopped.
-func (p *preparation) importWhileStopped(ctx context.Context, ch *Change, d *Deployment) error {
-	var writers []string
-	for _, v := range p.deferredImports {
-		writers = append(writers, v.writers...)
-	}
-	if writers = slices.Compact(slices.Sorted(slices.Values(writers))); len(writers) > 0 {
-		p.showNotef("Stopping %s, so that the files do not change while they are copied.", strings.Join(writers, ", "))
-		stop := &Change{Request: api.PlanRequest{System: p.change.Request.System, Kind: api.KindStop, Services: writers}, Why: "to import host paths into volumes"}
-		stop.Approve = func(plan api.Plan) error {
-			d.stoppedForImport = slices.Concat(d.stoppedForImport, writers, stop.Others(plan))
-			return nil
-		}
-		if _, err := p.withoutProgress().Apply(ctx, stop); err != nil {
-			return err
-		}
-	}
-	for _, v := range p.deferredImports {
-		err := p.surveyAgain(ctx, &v)
-		if err == nil {
-			ch.Request.Imports[v.service], err = p.uploadVolumeImport(ctx, v)
-		}
-		if err != nil {
-			return v.wrapError(err)
-		}
-	}
-	p.deferredImports = nil
-	return nil
-}
-
-func (p *preparation) surveyAgain(ctx context.Context, v *volumeImport) error {
-	if v.onNode == nil {
-		return p.inspectVolumeImport(ctx, v)
-	}
-	all, err := p.API.FindHostPaths(ctx, api.HostPathsRequest{System: p.change.Request.System, Paths: []string{v.HostPath.Path}})
-	if err != nil {
-		return err
-	}
-	for _, data := range all {
-		if i := slices.IndexFunc(data.Copies, func(c api.HostPathCopy) bool { return c.Node == v.onNode.Node }); i >= 0 {
-			v.onNode, v.writers = &data.Copies[i], nil
-			return v.takeSurveyOfNode()
-		}
-	}
-	return fmt.Errorf("%w: its files have disappeared", intake.ErrInUse)
-}
-
 // takeSurveyOfNode sets v.survey to what the node has found. Open files do not count while the project's own services may have them.
 func (v *volumeImport) takeSurveyOfNode() error {
 	found := v.onNode
@@ -247,49 +196,3 @@ func (v *volumeImport) takeSurveyOfNode() error {
 	}
 	return nil
 }
-
-// pullRestOfVolumeImport has the manager fetch the files from their node, and follows its progress in read.
-func (p *preparation) pullRestOfVolumeImport(ctx context.Context, req api.ImportRequest, v volumeImport, read *atomic.Int64) (api.Import, error) {
-	defer poll.Report(ctx, p.showNote, func(ctx context.Context) string {
-		if at, err := p.API.BeginImport(ctx, req); err == nil {
-			read.Store(max(read.Load(), at.Received))
-		}
-		return ""
-	})()
-	return p.API.PullImport(ctx, api.PullImportRequest{ImportRequest: req, Node: v.onNode.Node, Path: v.HostPath.Path})
-}
-
-func (c *Client) withoutProgress() *Client {
-	quiet := *c
-	quiet.Progress = Progress{}
-	return &quiet
-}
-
-// startStoppedForImport starts the services that were stopped for an import, and that no deployment has replaced.
-func (c *Client) startStoppedForImport(ctx context.Context, system string, d *Deployment) {
-	services := slices.Compact(slices.Sorted(slices.Values(d.stoppedForImport)))
-	if d.stoppedForImport = nil; len(services) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), restartAfterImportTimeout)
-	defer cancel()
-	names := strings.Join(services, " ")
-	c.showNote("Starting " + names + " again.")
-	if _, err := c.withoutProgress().Apply(ctx, &Change{Request: api.PlanRequest{System: system, Kind: api.KindStart, Services: services}}); err != nil {
-		c.showNote(words.OneLine(fmt.Sprintf("That has failed: %v. To try again: isonomia start --system %s %s", err, system, names)))
-	}
-}
-
-// finishImport starts what an import has stopped, once the deployment has ended with err.
-func (c *Client) finishImport(ctx context.Context, d *Deployment, err error) {
-	if err == nil {
-		d.stoppedForImport = slices.DeleteFunc(d.stoppedForImport, func(name string) bool {
-			return slices.ContainsFunc(d.Plan.Changes, func(step api.Change) bool { return step.Service == name })
-		})
-	}
-	if code := api.CodeOf(err); err == nil || code == api.CodeRolledBack || code == api.CodeAborted {
-		c.startStoppedForImport(ctx, d.System, d)
-	}
-}
-
-const restartAfterImportTimeout = 2 * time.Minute

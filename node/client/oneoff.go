@@ -13,6 +13,8 @@ import (
 type OneOff struct {
 	// Surroundings starts the service's dependencies and makes its volumes. It must have been carried out before Client.BeginOneOff, unless it is nil.
 	Surroundings *Change
+	// NoSnapshot is as in api.BeginOneOffRequest.
+	NoSnapshot bool
 
 	prepared *preparation
 	model    api.OneOffModel
@@ -71,7 +73,8 @@ func (o *OneOff) separate() {
 // BeginOneOff has the cluster prepare the container, and returns the ID for api.Client.RunOneOff.
 func (c *Client) BeginOneOff(ctx context.Context, o *OneOff, where api.ExecRequest) (api.OneOff, error) {
 	p := o.prepared
-	req := api.BeginOneOffRequest{System: p.change.Request.System, OneOffModel: o.model, Node: where.Node, Index: where.Index, Secrets: map[string][]byte{}, DryRun: p.DryRun}
+	req := api.BeginOneOffRequest{System: p.change.Request.System, OneOffModel: o.model, Node: where.Node, Index: where.Index, Secrets: map[string][]byte{}, DryRun: p.DryRun,
+		NoSnapshot: o.NoSnapshot}
 	values := &Change{Request: api.PlanRequest{System: req.System}, Secrets: o.secrets, prepared: p}
 	differences, err := c.compareWithCluster(ctx, values)
 	if err != nil {

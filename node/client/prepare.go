@@ -84,8 +84,8 @@ type preparation struct {
 
 	packaged map[string]bool // the new volumes that get a project directory from its package, instead of by an import
 
-	hostPaths       *hostPathFinder // nil for an HCL model
-	deferredImports []volumeImport  // those that wait until the plan is approved
+	hostPaths       *hostPathFinder      // nil for an HCL model
+	hostPathImports []api.HostPathImport // those that the cluster carries out once it has accepted the deployment
 
 	source *api.CopySource  // nil unless the system is a copy
 	copied []api.CopyVolume // the volumes that get the source's data once the plan is approved

@@ -66,12 +66,6 @@ func (q *queuePlace) keepWaitingFor(first string) error {
 }
 
 // leave gives up the place. If that fails, the place expires.
-// giveWay leaves the queue. The next turn is awaited with a new ticket.
-func (q *queuePlace) giveWay(ctx context.Context) {
-	q.leave(ctx)
-	q.request.Leave, q.request.Ticket, q.since = false, newProposalID(), time.Time{}
-}
-
 func (q *queuePlace) leave(ctx context.Context) {
 	if q.since.IsZero() {
 		return

@@ -70,7 +70,7 @@ func (v volumeImport) fromDockerVolume(ctx context.Context, name string) volumeI
 
 // importVolumeData uploads local data for the volumes that have none yet, and adds it to the request. A dry run only inspects the data.
 func (p *preparation) importVolumeData(ctx context.Context, m *config.Model) error {
-	p.deferredImports = nil
+	p.hostPathImports = nil
 	all, err := p.chooseVolumeImports(ctx, m)
 	if p.change.Request.Imports = nil; err != nil || len(all) == 0 {
 		return err
@@ -78,6 +78,10 @@ func (p *preparation) importVolumeData(ctx context.Context, m *config.Model) err
 	p.change.Request.Imports = map[string]string{}
 	for i := range all { // inspect all sources first, so that a rejected one does not waste the uploads before it
 		v := &all[i]
+		if v.onNode == nil && len(v.writers) > 0 { // only this command could copy the files, and nobody would start the services again if it died
+			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: %s may be out of date while %s can write to %s", v.Shown, strings.Join(v.writers, ", "), v.HostPath.Path),
+				Hint: fmt.Sprintf("First run isonomia stop %s. Or leave out --import, so that the cluster copies the files from their node.", strings.Join(v.writers, " "))}
+		}
 		switch err := p.inspectVolumeImport(ctx, v); {
 		case errors.Is(err, intake.ErrInUse) && p.DryRun:
 			p.change.Warnings = append(p.change.Warnings, fmt.Sprintf("a deploy would not import %s now: %v", v.Shown, err))
@@ -92,7 +96,7 @@ func (p *preparation) importVolumeData(ctx context.Context, m *config.Model) err
 			p.showNotef("%s gets %s: %s.", words.OneLine(name), words.OneLine(source), units.Bytes(v.survey.Bytes))
 		}
 		if len(v.writers) > 0 {
-			p.change.Notes = append(p.change.Notes, fmt.Sprintf("to copy %s, the command first stops %s. The old files stay where they are", v.Shown, strings.Join(v.writers, ", ")))
+			p.change.Notes = append(p.change.Notes, fmt.Sprintf("to copy %s, the cluster first stops %s. The old files stay where they are", v.Shown, strings.Join(v.writers, ", ")))
 		}
 		if !p.packaged[v.service] {
 			p.change.Request.Imports[v.service] = timelines.ComingImport
@@ -105,8 +109,8 @@ func (p *preparation) importVolumeData(ctx context.Context, m *config.Model) err
 		if p.packaged[v.service] {
 			continue
 		}
-		if v.onNode != nil || len(v.writers) > 0 {
-			p.deferredImports = append(p.deferredImports, v)
+		if v.onNode != nil {
+			p.hostPathImports = append(p.hostPathImports, api.HostPathImport{Volume: v.service, Service: v.holder.Name, Server: v.holder.Replicates(), Node: v.onNode.Node, Path: v.HostPath.Path})
 			continue
 		}
 		if p.change.Request.Imports[v.service], err = p.uploadVolumeImport(ctx, v); err != nil {

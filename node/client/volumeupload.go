@@ -36,11 +36,7 @@ func (p *preparation) uploadVolumeImport(ctx context.Context, v volumeImport) (s
 			tries, furthest = 1, at.Received
 			p.showNote("Resuming the upload after the " + units.Bytes(at.Received) + " that the node has already received.")
 		}
-		switch read.Store(at.Received); {
-		case err != nil || at.Snapshot != "":
-		case v.onNode != nil:
-			at, err = p.pullRestOfVolumeImport(ctx, req, v, &read)
-		default:
+		if err == nil && at.Snapshot == "" {
 			read.Store(0)
 			at, err = p.uploadRestOfVolumeImport(ctx, req, v, at.Received, &read)
 		}

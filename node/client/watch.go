@@ -34,7 +34,9 @@ func (c *Client) Watch(ctx context.Context, d *Deployment) (api.WatchEvent, erro
 		return w.last, w.serviceChangeError()
 	}
 	err := w.outcomeError()
-	c.finishImport(ctx, d, err)
+	if code := api.CodeOf(err); d.importsHostPaths && (err == nil || code == api.CodeRolledBack || code == api.CodeAborted) {
+		err = cmp.Or(err, c.awaitEndOfTask(ctx, d.System))
+	}
 	return w.last, err
 }
 

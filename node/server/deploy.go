@@ -25,7 +25,7 @@ func (n *Server) postPlan(ctx context.Context, req api.PlanRequest) (api.Plan, e
 }
 
 func (n *Server) postDeploy(ctx context.Context, req api.DeployRequest) (api.DeployReply, error) {
-	if err := cmp.Or(n.checkMayCopy(ctx, req.CopyOf), decodeModelFilesToUTF8(req.Files)); err != nil {
+	if err := cmp.Or(n.checkMayCopy(ctx, req.CopyOf), decodeModelFilesToUTF8(req.Files), n.authorizeImports(ctx, req)); err != nil {
 		return api.DeployReply{}, err
 	}
 	return n.cfg.Deployer.Deploy(ctx, req, n.authorizeUses)

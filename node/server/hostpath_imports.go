@@ -8,12 +8,15 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
@@ -114,10 +117,64 @@ func isVolumeOfOtherSystem(s *state.State, system, path string) bool {
 
 // pullImport fetches the rest of an import that postImport has begun.
 func (n *Server) pullImport(ctx context.Context, req api.PullImportRequest) (api.Import, error) {
-	s, system := n.cluster.Raft.State(), cluster.SystemOf(req.System)
-	if _, err := n.authorizeReadingHostPath(ctx, s, system, req.Path); err != nil {
+	if _, err := n.authorizeReadingHostPath(ctx, n.cluster.Raft.State(), cluster.SystemOf(req.System), req.Path); err != nil {
 		return api.Import{}, err
 	}
+	return n.pullAuthorized(ctx, req)
+}
+
+// copyHostPath is change.Tasks.Copy. The caller's right to read the path was checked when its command was accepted.
+func (n *Server) copyHostPath(ctx context.Context, system string, from api.HostPathImport, follow func(func() (done, total int64))) (id string, err error) {
+	const attempts, pause = 15, 2 * time.Second // the agent of the path's node may be restarting
+	for range attempts {
+		id, err = n.copyHostPathOnce(ctx, system, from, follow)
+		if code := api.CodeOf(err); code != api.CodeUnreachable && code != api.CodeStale || ctx.Err() != nil {
+			break
+		}
+		wait.For(ctx, pause)
+	}
+	return id, err
+}
+
+func (n *Server) copyHostPathOnce(ctx context.Context, system string, from api.HostPathImport, follow func(func() (done, total int64))) (string, error) {
+	node, _ := n.cluster.Raft.State().NodeByName(from.Node)
+	found, err := rpc.On(ctx, callSurveyHostPath, n.cluster.Up, node.ID, hostimport.Request{System: system, Path: from.Path}, n.hostPathReader().Survey)
+	switch {
+	case err != nil:
+		return "", cluster.AsError(err)
+	case found.Error != nil:
+		return "", found.Error
+	case found.IsMissing:
+		return "", errors.New("its files have disappeared")
+	case found.InUse != "":
+		return "", &api.Error{Code: api.CodeConflict, Message: found.InUse, Hint: "Stop the programs that write there, and run the command again."}
+	}
+	req := api.ImportRequest{System: system, Service: from.Service, Server: from.Server, Source: found.Source, Room: found.Room}
+	at, err := n.imports.postImport(ctx, req)
+	if u := n.imports.uploads.Find(state.CustodyKey(system, req.Service, importedServiceType(req.Server)), req.Source); u != nil && err == nil && at.Snapshot == "" {
+		follow(func() (done, total int64) { return u.Received(), max(u.Received(), found.Bytes) })
+	}
+	if err == nil && at.Snapshot == "" {
+		at, err = n.pullAuthorized(ctx, api.PullImportRequest{ImportRequest: req, Node: from.Node, Path: from.Path})
+	}
+	return at.Snapshot, err
+}
+
+// authorizeImports refuses a deployment that would import a host path which its caller may not read.
+func (n *Server) authorizeImports(ctx context.Context, req api.DeployRequest) error {
+	for _, from := range req.HostPaths {
+		if req.Imports[from.Volume] != timelines.ComingImport {
+			return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the plan has no import that is to come for the volume %.80q", from.Volume)}
+		}
+		if _, err := n.authorizeReadingHostPath(ctx, n.cluster.Raft.State(), cluster.SystemOf(req.System), from.Path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (n *Server) pullAuthorized(ctx context.Context, req api.PullImportRequest) (api.Import, error) {
+	s, system := n.cluster.Raft.State(), cluster.SystemOf(req.System)
 	node, isKnown := s.NodeByName(req.Node)
 	if !isKnown || !node.Accepts(system) {
 		return api.Import{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%.80q is no node that runs %s", req.Node, system)}

@@ -13,9 +13,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
+	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/change"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/parsed"
+	"github.com/isonomia-mesh/isonomia/node/security/access"
 	"github.com/isonomia-mesh/isonomia/node/session"
 )
 
@@ -66,11 +69,36 @@ func (n *sessions) findOneOff(ctx context.Context, req api.OneOffRequest) (inst 
 	ctx, cancel := context.WithTimeout(ctx, recordedOneOffTimeout)
 	defer cancel()
 	wait.While(ctx, n.cluster.Raft.Watch, func() bool { return !n.cluster.State().OneOffs.Has(req.ID) })
-	o, open := n.cluster.State().OpenOneOff(req.ID)
-	if !open || o.System != cluster.SystemOf(req.System) || o.Service != req.Service {
+	s := n.cluster.State()
+	o := s.OneOffs.At(req.ID)
+	if !s.MayCommandGoOn(req.ID) || o.System != cluster.SystemOf(req.System) || o.Service != req.Service {
 		return inst, 0, &api.Error{Code: api.CodeNotFound, Where: req.Service, Message: "the container that was prepared for this command is gone", Hint: "Run the command again."}
 	}
+	if o.Template != "" {
+		return s.Instances.At(o.Template), o.EntrypointWords, nil
+	}
 	return state.Instance{InstanceSpec: o.InstanceSpec}, o.EntrypointWords, nil
+}
+
+// launchTimeout is how long run --detach waits to see its command.
+const launchTimeout = 5 * time.Second
+
+// recordCommandTimeout is short, because a command may be what mends a cluster without a quorum.
+const recordCommandTimeout = 2 * time.Second
+
+// recordCommandIn records a command that runs in a copy of a deployed instance, and returns its key in State.OneOffs, or "" if that is impossible now.
+func (n *sessions) recordCommandIn(ctx context.Context, template state.Instance, entrypointWords int) string {
+	if !n.cluster.State().IsUpgraded() || !types.Runs(template.Spec.Type) {
+		return ""
+	}
+	o := state.OneOff{Template: template.Key, EntrypointWords: entrypointWords, By: access.Asker(ctx, ""), Since: time.Now().UTC()}
+	o.InstanceSpec = state.InstanceSpec{Key: change.OneOffKey(template.Key), System: template.System, Service: template.Service, Node: template.Node, DependsOn: template.DependsOn}
+	ctx, cancel := context.WithTimeout(ctx, n.cluster.Raft.CommitTimeout(recordCommandTimeout))
+	defer cancel()
+	if n.cluster.Propose(ctx, state.BeginOneOff{OneOff: o}) != nil {
+		return ""
+	}
+	return o.Key
 }
 
 // postOneOffCommand serves "isonomia run" in a fresh instance of a service.
@@ -81,20 +109,24 @@ func (n *sessions) postOneOffCommand(w http.ResponseWriter, r *http.Request, req
 		return err
 	case len(req.Command) == 0 && req.NoEntrypoint:
 		return &api.Error{Code: api.CodeUsage, Message: "the command is missing"}
-	case inst.Node != n.cluster.Self:
+	case req.ID == "" && access.Node(r.Context()) == "":
+		req.ID = n.recordCommandIn(r.Context(), inst, entrypointWords)
+		body = mustJSON(req)
+	}
+	if inst.Node != n.cluster.Self {
 		return n.forwardSession(w, r, callOneOff, inst, body)
 	}
 	if server, runs := n.databaseServerOf(inst); runs {
+		n.agent.ForgetOneOff(req.ID)
 		return n.runInDatabaseServer(w, r, inst, server, req.ExecRequest)
 	}
 	n.emitSessionEvent(r, inst, req.User, filepath.Base(append(req.Command, "the service's command")[0])+" was run in a fresh instance")
 	target := session.Target{User: req.User, MayBeRoot: n.maySessionRunAsRoot(r, inst), Env: req.Env, Workdir: req.Workdir}
 	holds := func(s *state.State) bool {
-		_, open := s.OpenOneOff(inst.Key)
-		return open && !s.Nodes.At(inst.Node).Down || isInstanceStillOnNode(s, inst.Key)
+		return s.MayCommandGoOn(req.ID) || req.ID == "" && s.IsStillOnNode(inst.Key)
 	}
-	return n.serveCommand(r.Context(), w, r, inst, req.ExecRequest, holds, func(ctx context.Context, b process.Beside, ready func()) (code int, err error) {
-		err = n.agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
+	return n.serveCommand(r.Context(), w, r, inst, req.ExecRequest, holds, func(ctx context.Context, b process.Beside, ready func()) (int, error) {
+		return n.agent.RunOneOff(ctx, inst, agent.OneOffCommand{Record: req.ID, IsDetached: req.Detach, Run: func(ctx context.Context, fresh process.OneOff) (int, error) {
 			switch {
 			case len(req.Command) == 0:
 				req.Command = fresh.Default
@@ -106,13 +138,17 @@ func (n *sessions) postOneOffCommand(w http.ResponseWriter, r *http.Request, req
 				b, done = session.WithOutputOf(b, fresh.PID)
 				defer done()
 			}
-			target.PID, target.Given = fresh.PID, fresh.Given
+			target.PID, target.Given, b.Outcome = fresh.PID, fresh.Given, fresh.Outcome
 			go fresh.EndWithCommand(ctx) // RunOneOff ends ctx
-			ready()
-			code, err = target.Exec(ctx, b, req.Command)
-			return err
-		})
-		return code, err
+			if req.Detach {
+				go func() { // so that the caller learns of a program that does not exist
+					if wait.Retry(ctx, launchTimeout, 10*time.Millisecond, fresh.HasCommand); ctx.Err() == nil {
+						ready()
+					}
+				}()
+			}
+			return target.Exec(ctx, b, req.Command)
+		}})
 	})
 }
 
@@ -131,7 +167,6 @@ func (n *sessions) databaseServerOf(inst state.Instance) (_ state.Instance, runs
 
 // runInDatabaseServer acts like exec, because a second server would not notice the first, and would damage the data.
 func (n *sessions) runInDatabaseServer(w http.ResponseWriter, r *http.Request, inst, server state.Instance, req api.ExecRequest) error {
-	n.agent.ForgetOneOff(inst.Key)
 	if types.Runs(server.Spec.Type) && !n.agent.Observed()[server.Key].Running {
 		return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: inst.Service + " is a database that may restart at any moment, so no second container may use its data",
 			Hint: fmt.Sprintf("Stop it first, with isonomia stop %s.", inst.Service)}
@@ -147,23 +182,14 @@ func (n *sessions) runInDatabaseServer(w http.ResponseWriter, r *http.Request, i
 // copyViaTemporaryInstance copies files to or from a local service that has no running process.
 func (n *sessions) copyViaTemporaryInstance(w http.ResponseWriter, r *http.Request, inst state.Instance, req api.CopyRequest) error {
 	n.emitSessionEvent(r, inst, req.User, "cp was run in a fresh instance")
-	ctx, done := n.contextWhileStateHolds(r.Context(), inst, func(s *state.State) bool { return isInstanceStillOnNode(s, inst.Key) })
+	ctx, done := n.contextWhileStateHolds(r.Context(), inst, func(s *state.State) bool { return s.IsStillOnNode(inst.Key) })
 	defer done()
 	return serveSession(ctx, w, r, nil, func(ctx context.Context, b process.Beside) (code int, err error) {
-		err = n.agent.RunInStoppedContainer(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
+		return n.agent.RunInStoppedContainer(ctx, inst, func(ctx context.Context, fresh process.OneOff) (int, error) {
 			target := session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.maySessionRunAsRoot(r, inst)}
-			code, err = target.Copy(ctx, b, copyOf(req))
-			return err
+			return target.Copy(ctx, b, copyOf(req))
 		})
-		return code, err
 	})
-}
-
-// isInstanceStillOnNode reports whether an instance, running or not, still has its packages, its user id and its data on its node.
-func isInstanceStillOnNode(s *state.State, key string) bool {
-	r, ok := s.Instances.Get(key)
-	hasData := !r.Managed || s.Custody.At(r.CustodyKey()).IsWith(r.InstanceSpec) || state.AwaitsFirstData(s, r)
-	return ok && hasData && !r.Moving() && !s.Nodes.At(r.Node).Down && (!r.Obsolete || r.Phase == state.Active)
 }
 
 // oneOffTemplateInstance finds the instance to copy for a one-off command: a running one, or else a stopped, sleeping or failing one.
@@ -179,7 +205,7 @@ func oneOffTemplateInstance(s *state.State, here string, req api.ExecRequest) (s
 	slices.SortStableFunc(all, func(a, b state.Instance) int { return preference(a, here) - preference(b, here) })
 	for _, r := range all {
 		meant := (req.Node == "" || s.NodeName(r.Node) == req.Node) && (req.Index == nil || r.Index == *req.Index)
-		if meant && types.Runs(r.Spec.Type) && isInstanceStillOnNode(s, r.Key) {
+		if meant && types.Runs(r.Spec.Type) && s.IsStillOnNode(r.Key) {
 			return r, nil
 		}
 	}

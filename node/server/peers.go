@@ -32,7 +32,7 @@ import (
 func (n *Server) peerHandlers() []rpc.Handler {
 	objects := http.NewServeMux()
 	n.cfg.Content.HandleBlobs(objects)
-	return slices.Concat(n.cfg.Deployer.PeerHandlers(), n.cfg.Restorer.PeerHandlers(), n.cfg.Nodes.PeerHandlers(), n.cfg.Observer.PeerHandlers(),
+	return slices.Concat(n.cfg.Deployer.PeerHandlers(), n.Tasks.PeerHandlers(), n.cfg.Restorer.PeerHandlers(), n.cfg.Nodes.PeerHandlers(), n.cfg.Observer.PeerHandlers(),
 		n.cfg.BackupTasks.PeerHandlers(), n.cfg.Previews.PeerHandlers(), []rpc.Handler{
 			rpc.ServeStream(change.CallFill, n.fillCopy),
 			rpc.Serve(rpc.Forward, withCaller(n.cluster.Raft.HandleForward)),

@@ -97,6 +97,15 @@ func (n *Server) fillCopy(ctx context.Context, w http.ResponseWriter, order chan
 // collectGarbage also erases a temporary system, once its last service and its last data have been removed.
 func (n *Server) collectGarbage(ctx context.Context, req api.GCRequest) (api.GC, error) {
 	req.Packages = req.Packages && access.IsAdmin(ctx, n.cluster.State()) // they belong to all systems
+	deletesOnlyData := req.Keep == nil && !req.Strays && !req.Packages && (req.Planned == nil || len(req.Planned.States) > 0)
+	if req.Undeployed && deletesOnlyData && !req.DryRun && access.Node(ctx) == "" && n.cluster.State().IsUpgraded() {
+		return n.Tasks.Delete(ctx, req)
+	}
+	return n.collect(ctx, req)
+}
+
+// collect also ends a temporary system of which nothing is left.
+func (n *Server) collect(ctx context.Context, req api.GCRequest) (api.GC, error) {
 	done, err := n.cfg.Collector.Collect(ctx, req)
 	system := cluster.SystemOf(req.System)
 	for i := range done.States {

@@ -84,14 +84,11 @@ func (n *Server) postSequence(w http.ResponseWriter, r *http.Request) {
 	out, handler := newLines(w), n.handler()
 	_ = out.rc.Flush() // a browser silently repeats a request whose connection breaks before the answer's headers
 	var ready stepPrecondition
-	release := func() {}
 	for i, step := range req.Steps {
 		result := n.performStepWhenReady(ctx, ready, func() api.StepResult { return performSequenceStep(handler, r.Clone(ctx), step) })
 		if result.Failure != nil && ctx.Err() != nil {
 			result.Failure = &api.Error{Code: api.CodeUnreachable, Message: "the agent of " + n.cluster.Name + " has stopped", Hint: "The request may still have taken effect. See isonomia status and isonomia events before you repeat it."}
 		}
-		release()
-		release = n.holdForDeletion(ctx, req.Steps[i:], result)
 		_ = out.send(result) // a write error is ignored, because the client may have disconnected
 		if result.Failure != nil {
 			if r.Context().Err() != nil {
@@ -104,17 +101,6 @@ func (n *Server) postSequence(w http.ResponseWriter, r *http.Request) {
 			ready = after(result.Answer)
 		}
 	}
-}
-
-// holdForDeletion makes deployments wait if the first of the steps, which has had the result, is an undeploy whose data the second deletes. One that
-// waits for the undeploy could otherwise start in the moment before the deletion begins.
-func (n *Server) holdForDeletion(ctx context.Context, steps []api.Step, result api.StepResult) (release func()) {
-	if result.Failure != nil || len(steps) < 2 || steps[0].Route != api.StepDeploy || steps[1].Route != api.StepGC {
-		return func() {}
-	}
-	var reply api.DeployReply
-	_ = json.Unmarshal(result.Answer, &reply) // cannot fail, because this node encoded the answer
-	return n.cfg.Deployer.HoldForDeletion(ctx, reply.System, reply.Intent)
 }
 
 // performStepWhenReady performs a step once its precondition holds, and again while the cluster has no leader.

@@ -86,6 +86,9 @@ type Config struct {
 
 // Server answers the API, for people and for other nodes.
 type Server struct {
+	// Tasks finishes the commands that the cluster has accepted. The node runs it while it leads.
+	Tasks *change.Tasks
+
 	cfg      Config
 	cluster  *cluster.Client
 	streams  *streams
@@ -99,10 +102,12 @@ type Server struct {
 
 // New returns a Server that answers nothing before Serve.
 func New(cfg Config) *Server {
-	return &Server{cfg: cfg, cluster: cfg.Cluster, door: vaultDoor{cfg.Cluster, cfg.Vault},
+	n := &Server{cfg: cfg, cluster: cfg.Cluster, door: vaultDoor{cfg.Cluster, cfg.Vault},
 		sessions: &sessions{cluster: cfg.Cluster, agent: cfg.Agent, allowed: cfg.Allowed, emit: cfg.Emit},
 		imports:  &imports{cluster: cfg.Cluster, store: cfg.Store, states: cfg.States, agent: cfg.Agent},
 		streams:  &streams{dir: cfg.Dir, log: cfg.Log, cluster: cfg.Cluster, events: cfg.Events, audit: cfg.Audit}}
+	n.Tasks = &change.Tasks{Deployer: cfg.Deployer, Collect: n.collect, Copy: n.copyHostPath}
+	return n
 }
 
 // Serve answers on the socket and on the mesh until ctx ends or a listener fails. People's requests wait for start.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -41,9 +42,9 @@ func (n *Server) postSignal(ctx context.Context, req api.SignalRequest) ([]api.S
 	if err != nil {
 		return nil, err
 	}
-	for r := range s.OpenOneOffs("") {
-		if r.System == cluster.SystemOf(req.System) && slices.Contains(req.OneOffsOf, r.Service) {
-			targets = append(targets, *r)
+	for o := range s.Commands(cluster.SystemOf(req.System)) {
+		if slices.Contains(req.OneOffsOf, o.Service) {
+			targets = append(targets, state.Instance{InstanceSpec: o.InstanceSpec})
 		}
 	}
 	sent, killed := []api.Signalled{}, []string{}
@@ -56,7 +57,7 @@ func (n *Server) postSignal(ctx context.Context, req api.SignalRequest) ([]api.S
 			continue
 		}
 		sent = append(sent, api.Signalled{Service: r.Service, Node: s.NodeName(r.Node), Index: r.ShownIndex(), OneOff: s.OneOffs.Has(r.Key)})
-		if signal == syscall.SIGKILL && reconcile.RecordsExit(s, r.InstanceSpec) && r.OnDemand == nil && !r.Obsolete && !s.OneOffs.Has(r.Key) {
+		if signal == syscall.SIGKILL && (s.OneOffs.Has(r.Key) || reconcile.RecordsExit(s, r.InstanceSpec) && r.OnDemand == nil && !r.Obsolete) {
 			killed = append(killed, r.Key)
 		}
 	}
@@ -83,18 +84,24 @@ func instancesToSignal(s *state.State, system string, services []string) (all []
 
 // awaitKilled waits until the instances have stopped, so that a start which follows at once finds them stopped.
 func (n *Server) awaitKilled(ctx context.Context, keys []string) error {
-	isAlive := func(key string) bool { return n.cluster.State().Instances.At(key).Phase.Alive() }
+	isAlive := func(key string) bool {
+		_, isOpen := n.cluster.State().OpenOneOff(key)
+		return isOpen || n.cluster.State().Instances.At(key).Phase.Alive()
+	}
 	ctx, cancel := context.WithTimeout(ctx, killRecordTimeout)
 	defer cancel()
 	wait.While(ctx, n.cluster.Raft.Watch, func() bool { return slices.ContainsFunc(keys, isAlive) })
 	if i := slices.IndexFunc(keys, isAlive); i >= 0 {
-		service := n.cluster.State().Specs.At(keys[i]).Service
+		service := cmp.Or(n.cluster.State().Specs.At(keys[i]).Service, n.cluster.State().OneOffs.At(keys[i]).Service)
 		return &api.Error{Code: api.CodeFailed, Where: service, Message: service + " has got the signal, but the cluster has not recorded that it is stopped", Hint: "See isonomia status."}
 	}
 	return nil
 }
 
 func (n *Server) handleSignal(ctx context.Context, order signalOrder) (bool, error) {
+	if order.Signal == syscall.SIGKILL && n.cfg.Agent.EndOneOff(order.Instance, order.By) {
+		return true, nil
+	}
 	if oneOff := n.cfg.Agent.RunningOneOff(order.Instance); oneOff != nil {
 		return oneOff.Signal(order.Signal, n.cluster.State().OneOffs.At(order.Instance).Spec.Launch.Container.Init), nil
 	}

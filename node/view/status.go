@@ -34,6 +34,7 @@ func Status(s *state.State, system string, seen map[string]agent.Observation) ap
 	slices.SortFunc(out.Instances, func(a, b api.Instance) int {
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index), cmp.Compare(a.Generation, b.Generation))
 	})
+	out.OneOffs, out.Finishing, out.Importing = oneOffs(s, system), DescribeTask(s.Tasks.At(system)), s.Tasks.At(system).IsCopying()
 	out.Replicas = systemReplicas(s, system, seen)
 	out = out.Assessed()
 	out.Summary = Prepare(s, system, out.Summary)

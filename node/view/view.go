@@ -22,7 +22,7 @@ import (
 // Settled reports whether a system matches its newest intent, with no further changes pending.
 func Settled(s *state.State, system string) bool {
 	in, ok := s.Intent(system, s.Systems.At(system).Intent)
-	return state.CanSettle(s, system) == "" && (!ok || in.Outcome.Final())
+	return state.CanSettle(s, system) == "" && (!ok || in.Outcome.Final()) && !s.Tasks.At(system).IsOpen()
 }
 
 // Systems returns the sorted names of the systems that have instances.

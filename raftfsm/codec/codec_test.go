@@ -231,6 +231,10 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.SetPreview](t)
 	case state.ErasePreview:
 		return draw[state.ErasePreview](t)
+	case state.BeginTask:
+		return draw[state.BeginTask](t)
+	case state.EndTask:
+		return draw[state.EndTask](t)
 	case state.SetProject:
 		return draw[state.SetProject](t)
 	case state.SetMaintenance:
@@ -264,7 +268,7 @@ func TestKindsArePinned(t *testing.T) {
 		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance SetReplicas MarkReplica ReportReplica Promote
 		ReportEntrance RecordArrival SetAddress RecordDNS ReportPrimary Depose Acquit Nominate EvictSnapshot WriteOffSnapshots
 		SettleLoss DismissLoss StartEmpty StopCopy StartCopy ReportComparison ReportCopySaved SetProject DiscardData ReportDiscarded ReportMount ReleaseMount
-		BeginOneOff EndOneOff SetPreview ErasePreview`)
+		BeginOneOff EndOneOff SetPreview ErasePreview BeginTask EndTask`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}

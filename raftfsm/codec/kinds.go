@@ -106,6 +106,8 @@ var kinds = []kind{
 	kindOf[state.EndOneOff](88),
 	kindOf[state.SetPreview](89),
 	kindOf[state.ErasePreview](90),
+	kindOf[state.BeginTask](91),
+	kindOf[state.EndTask](92),
 }
 
 func kindOf[C state.Command](number uint64) kind {

@@ -56,6 +56,8 @@ var tables = []table{
 	tableOf(37, "one-offs", func(s *state.State) *state.Table[state.OneOff] { return &s.OneOffs }),
 	tableOf(38, "previews", func(s *state.State) *state.Table[state.Preview] { return &s.Previews }),
 	tableOf(39, "data-records", func(s *state.State) *state.Table[state.DataRecord] { return &s.DataRecords }),
+	tableOf(40, "command-ends", func(s *state.State) *state.Table[state.CommandEnd] { return &s.CommandEnds }),
+	tableOf(41, "tasks", func(s *state.State) *state.Table[state.Task] { return &s.Tasks }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {

@@ -552,6 +552,8 @@ type Draft struct {
 	StopTimeout time.Duration
 	// NoSnapshot lets a new image or package start even if the data that it can change gets no snapshot.
 	NoSnapshot bool
+	// Task is as in state.Begin.
+	Task *state.Task
 }
 
 // PartBytes limits the encoded size of a state.Part, which is one Raft log entry of a deployment.
@@ -563,7 +565,7 @@ func (p Plan) Commands(pr Draft) []state.Command {
 		Target: pr.Target, Intent: pr.Intent, By: pr.By, Why: pr.Why, At: pr.At, Origin: pr.Origin, Digest: p.Digest,
 		Ending: pr.Ending, Reason: pr.Reason, Failed: pr.Failed, Moves: p.Moves, Scaled: pr.Scaled, Transplant: pr.Source.Transplant,
 		WithdrawsSecrets: pr.WithdrawsSecrets, RestoresSecrets: pr.RestoresSecrets, KeepsRunning: pr.KeepsRunning, Restores: pr.Restores,
-		Switchover: pr.Switchover, StopTimeout: pr.StopTimeout, ForOneOff: pr.ForOneOff, AcceptsExits: pr.AcceptsExits,
+		Switchover: pr.Switchover, StopTimeout: pr.StopTimeout, ForOneOff: pr.ForOneOff, AcceptsExits: pr.AcceptsExits, Task: pr.Task,
 		Format: pr.Source.Format, Project: pr.Source.Project, Labels: pr.Source.Labels, VolumeNames: pr.Source.VolumeNames, Declared: pr.Source.Declared}
 	s := planPartSplitter{id: pr.ID, cur: state.Part{Proposal: pr.ID}}
 	s.addPlanChanges(p)

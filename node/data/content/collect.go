@@ -126,6 +126,13 @@ func neededPackages(s *state.State) map[string]bool {
 	for _, in := range s.Intents.All() {
 		packages(in.Packages)
 	}
+	for _, k := range s.Tasks.All() {
+		if k.Import != nil {
+			for _, tree := range k.Import.Packages {
+				trees[tree] = true
+			}
+		}
+	}
 	for _, m := range s.Mounts.All() {
 		trees[m.Package] = true
 	}

@@ -28,7 +28,7 @@ type Collector struct {
 	Agent   *agent.Agent
 	Content *content.Store
 	// HoldDeployments is change.Deployer.HoldForDeletion.
-	HoldDeployments func(ctx context.Context, system string, after uint64) (release func())
+	HoldDeployments func(ctx context.Context, system string) (release func())
 }
 
 var callGC = rpc.Call[api.GCRequest, api.GC]{Pattern: "POST /v1/gc", From: rpc.AsRoute}
@@ -52,7 +52,7 @@ func (n *Collector) Collect(ctx context.Context, req api.GCRequest) (api.GC, err
 		}
 	}
 	if deletesUndeployedData(before, req) {
-		defer n.HoldDeployments(ctx, req.System, 0)()
+		defer n.HoldDeployments(ctx, req.System)()
 	}
 	if req.Undeployed {
 		n.awaitStop(ctx, req.System)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 
@@ -22,15 +23,7 @@ func (v *Vault) SealProject(s *state.State, system string, project *api.Project)
 	if project == nil {
 		return nil, nil
 	}
-	var packed bytes.Buffer
-	zipper := gzip.NewWriter(&packed)
-	if err := json.NewEncoder(zipper).Encode(project); err != nil {
-		return nil, err
-	}
-	if err := zipper.Close(); err != nil {
-		return nil, err
-	}
-	sealed, err := v.keyring().Seal(packed.Bytes(), projectEncryptionPurpose(system))
+	sealed, err := v.sealJSON(project, projectEncryptionPurpose(system))
 	if len(sealed) > state.MaxProjectBytes {
 		return nil, &api.Error{Code: api.CodeUsage, Hint: "Move large configs into files of their own.",
 			Message: fmt.Sprintf("the project's YAML files and variables have %d KB when compressed, and the cluster keeps at most %d KB", len(sealed)>>10, state.MaxProjectBytes>>10)}
@@ -43,19 +36,54 @@ func (v *Vault) OpenProject(system string, sealed []byte) (*api.Project, error) 
 	if len(sealed) == 0 {
 		return nil, nil
 	}
-	packed, err := v.keyring().Open(sealed, projectEncryptionPurpose(system))
-	if packed == nil {
+	project := new(api.Project)
+	if isOpened, err := v.openJSON(sealed, projectEncryptionPurpose(system), project); !isOpened {
 		return nil, err
 	}
-	unzipper, err := gzip.NewReader(bytes.NewReader(packed))
-	if err != nil {
-		return nil, fmt.Errorf("read the stored project: %w", err)
-	}
-	project := new(api.Project)
-	if err := json.NewDecoder(io.LimitReader(unzipper, 2*api.MaxRequest)).Decode(project); err != nil {
-		return nil, fmt.Errorf("read the stored project: %w", err)
-	}
 	return project, nil
+}
+
+// SealRequest encrypts the request of a deployment that waits for an import, for state.Import.
+func (v *Vault) SealRequest(system string, request any) ([]byte, error) {
+	return v.sealJSON(request, requestEncryptionPurpose(system))
+}
+
+// OpenRequest is the reverse of SealRequest.
+func (v *Vault) OpenRequest(system string, sealed []byte, request any) error {
+	isOpened, err := v.openJSON(sealed, requestEncryptionPurpose(system), request)
+	if !isOpened && err == nil {
+		err = errors.New("this manager cannot decrypt the request of the deployment")
+	}
+	return err
+}
+
+func requestEncryptionPurpose(system string) string { return "isonomia request " + system }
+
+func (v *Vault) sealJSON(value any, purpose string) ([]byte, error) {
+	var packed bytes.Buffer
+	zipper := gzip.NewWriter(&packed)
+	if err := json.NewEncoder(zipper).Encode(value); err != nil {
+		return nil, err
+	}
+	if err := zipper.Close(); err != nil {
+		return nil, err
+	}
+	return v.keyring().Seal(packed.Bytes(), purpose)
+}
+
+func (v *Vault) openJSON(sealed []byte, purpose string, value any) (isOpened bool, err error) {
+	packed, err := v.keyring().Open(sealed, purpose)
+	if packed == nil {
+		return false, err
+	}
+	unzipper, err := gzip.NewReader(bytes.NewReader(packed))
+	if err == nil {
+		err = json.NewDecoder(io.LimitReader(unzipper, 2*api.MaxRequest)).Decode(value)
+	}
+	if err != nil {
+		return false, fmt.Errorf("read the stored project: %w", err)
+	}
+	return true, nil
 }
 
 // AdoptProject encrypts a project from the backup of another cluster for this cluster's managers. It returns nil if none of
