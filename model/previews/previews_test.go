@@ -122,8 +122,10 @@ func TestOnlyNewSystemsAndCopiesExpire(t *testing.T) {
 	if change("default", Terms{CopyOf: "pr-1"}) == nil || change("pr-1", Terms{CopyOf: "pr-2"}) == nil || change("pr-3", Terms{TTL: new(time.Duration(0))}) != nil {
 		t.Error("a system with services has become a copy, or an expiry cannot be ended")
 	}
-	if due, next := Due(c.S, now.Add(day)); !slices.Equal(due, []string{"pr-1"}) || !next.Equal(now.Add(2*day)) {
-		t.Errorf("%v are due, and the next at %v", due, next)
+	var watch Watch
+	watch.Due(c.S, now, 0)
+	if due, _ := watch.Due(c.S, now.Add(day), day); !slices.Equal(due, []string{"pr-1"}) {
+		t.Errorf("%v are due", due)
 	}
 
 	late := End(c.S, "pr-1")

@@ -45,11 +45,14 @@ func Change(s *state.State, system string, asked Terms, now time.Time) (state.Se
 	switch {
 	case asked.TTL == nil:
 	case *asked.TTL <= 0:
-		c.Preview.Expires = time.Time{}
+		c.Preview.Expires, c.Preview.TTL = time.Time{}, 0
 	case !isPreview && (s.HasServicesOrData(system) || hasOwnSnapshots(s, system)):
 		return c, fmt.Errorf("the system %s exists already, and only a new system or a copy can get an expiry, which deletes all its data", system)
 	default:
 		c.Preview.Expires = now.Add(*asked.TTL).UTC()
+		if s.IsUpgraded() {
+			c.Preview.TTL = *asked.TTL
+		}
 	}
 	return c, nil
 }
@@ -78,19 +81,6 @@ func With(s *state.State, c state.SetPreview) *state.State {
 func End(s *state.State, system string) state.SetPreview {
 	was := s.Previews.At(system)
 	return state.SetPreview{System: system, Preview: state.Preview{CopyOf: was.CopyOf, Expires: was.Expires, Ending: true}, Was: was, Intent: s.Systems.At(system).Intent}
-}
-
-// Due returns the systems that are to be removed now, and when the next one expires. That time is zero if none will.
-func Due(s *state.State, now time.Time) (systems []string, next time.Time) {
-	for system, p := range s.Previews.All() {
-		switch {
-		case p.Ending || p.IsTemporary() && !p.Expires.After(now):
-			systems = append(systems, system)
-		case p.IsTemporary() && (next.IsZero() || p.Expires.Before(next)):
-			next = p.Expires
-		}
-	}
-	return systems, next
 }
 
 // AwaitsNode reports whether a node has yet to delete files of a system, because it was down.

@@ -69,10 +69,11 @@ func RetainBackups(s *state.State, r state.Remote, backups []StoredBackup) map[s
 	drilled, unrecovered := s.DrilledBackups(r.Name), Unrecovered(s, r.RemoteConfig, backups)
 	newest := slices.IndexFunc(backups, func(b StoredBackup) bool { return !b.Broken })
 	chains := walChainEndFinder{until: map[string]time.Time{}}
-	var age time.Duration
+	var age, oldest time.Duration
 	for i, b := range backups {
-		if gap := backups[max(i-1, 0)].At.Sub(b.At); gap > 0 && gap <= maxGapBetweenBackups+age {
-			age += gap
+		if gap := backups[max(i-1, 0)].At.Sub(b.At); gap.Abs() <= maxGapBetweenBackups+oldest {
+			age += gap // a negative gap takes back what a backup with a wrong time adds
+			oldest = max(oldest, age)
 		}
 		young := age <= cmp.Or(r.Keep, DefaultBackupKeep)
 		thinned, period := retentionPeriodOf(b, age)

@@ -8,6 +8,8 @@ type Preview struct {
 	Expires time.Time `cbor:"2,keyasint,omitzero"`
 	// Ending says that the system is being removed with all its data, which cannot be stopped any more.
 	Ending bool `cbor:"3,keyasint,omitempty"`
+	// TTL is how far Expires lay ahead when it was set; 0 = unknown. Since Version 26.
+	TTL time.Duration `cbor:"160,keyasint,omitempty" json:",omitempty"`
 }
 
 // IsTemporary reports whether the system is to be removed at some time.

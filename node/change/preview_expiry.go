@@ -24,18 +24,20 @@ const (
 func (n *Previews) Lead(ctx context.Context, _ uint64) {
 	changed, stop := n.Cluster.Replica.Watch()
 	defer stop()
-	for pause := minRemovalPause; ctx.Err() == nil; {
-		due, next := previews.Due(n.Cluster.Raft.State(), time.Now())
+	var watch previews.Watch
+	for pause, began := minRemovalPause, time.Now(); ctx.Err() == nil; {
+		s := n.Cluster.Raft.State()
+		due, untilNext := watch.Due(s, time.Now(), time.Since(began))
 		isComplete := true
 		for _, system := range due {
-			if err := n.Remove(ctx, system, true); err != nil && ctx.Err() == nil {
+			if err := n.Remove(ctx, system, s.Previews.At(system).Expires); err != nil && ctx.Err() == nil {
 				isComplete = false
 				n.Log.Info("a system that has expired is not completely removed yet", "system", system, "err", err)
 			}
 		}
 		if isComplete {
 			pause = minRemovalPause
-			wait.Until(ctx, next, changed)
+			wait.For(ctx, untilNext, changed)
 			continue
 		}
 		wait.For(ctx, pause)
@@ -43,16 +45,16 @@ func (n *Previews) Lead(ctx context.Context, _ uint64) {
 	}
 }
 
-// Remove removes a temporary system with its data, snapshots, logs, secrets and history. ifExpired spares one that was renewed meanwhile.
+// Remove removes a temporary system with its data, snapshots, logs, secrets and history. If expired is not zero, it spares a system whose expiry has changed.
 // After an error, the leader goes on with the removal.
-func (n *Previews) Remove(ctx context.Context, system string, ifExpired bool) error {
+func (n *Previews) Remove(ctx context.Context, system string, expired time.Time) error {
 	defer n.removing.Lock(system)()
 	s, err := n.Cluster.Read(ctx)
 	if err != nil {
 		return err
 	}
 	was := s.Previews.At(system)
-	if !was.IsTemporary() || ifExpired && !was.Ending && was.Expires.After(time.Now()) {
+	if !was.IsTemporary() || !expired.IsZero() && !was.Expires.Equal(expired) {
 		return nil
 	}
 	if err := n.Deployer.storePreviewTerms(ctx, previews.End(s, system)); err != nil {

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -115,7 +116,7 @@ func (n *Server) collect(ctx context.Context, req api.GCRequest) (api.GC, error)
 		return done, err
 	}
 	if s, err := n.cluster.Read(ctx); err == nil && s.Previews.At(system).IsTemporary() && !s.HasServicesOrData(system) {
-		if err := n.cfg.Previews.Remove(ctx, system, false); err != nil {
+		if err := n.cfg.Previews.Remove(ctx, system, time.Time{}); err != nil {
 			n.cfg.Log.Info("a temporary system is not completely removed yet", "system", system, "err", err)
 		}
 	}
