@@ -26,10 +26,6 @@ const (
 	restoreKind  = api.KindRestore
 )
 
-// deadNodePatience is how long a command without --timeout waits for a node that is down. It covers the restart of an agent, and the move of
-// services without data.
-const deadNodePatience = 15 * time.Second
-
 // operation is one deploy, undeploy or rollback: plan, ask, propose, watch.
 type operation struct {
 	*console
@@ -91,7 +87,7 @@ func (op *operation) deployFlags(cmd *cobra.Command) {
 }
 
 func (op *operation) runDeploy(ctx context.Context, dir string) error {
-	if err := op.begin(); err != nil {
+	if err := op.begin(ctx); err != nil {
 		return err
 	}
 	err := op.deploy(ctx, dir)
@@ -136,7 +132,7 @@ func newUndeployCommand(c *console) *cobra.Command {
 			if op.deleteState && op.noWait {
 				return usagef("use only one of the two flags", "--delete-state cannot be combined with --no-wait, because the command has to wait until the services have stopped")
 			}
-			if err := op.begin(); err != nil {
+			if err := op.begin(cmd.Context()); err != nil {
 				return err
 			}
 			if err := op.sureOfSystem(cmd.Context(), cmd, op.client, args); err != nil {
@@ -193,7 +189,7 @@ func newRollbackCommand(c *console) *cobra.Command {
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := op.begin(); err != nil {
+			if err := op.begin(cmd.Context()); err != nil {
 				return err
 			}
 			if err := op.sureOfSystem(cmd.Context(), cmd, op.client, nil); err != nil {
@@ -237,14 +233,18 @@ func (op *operation) connect() (err error) {
 }
 
 // begin is connect for commands that ask for confirmation. Without a terminal it fails early, before packages are sent and built.
-func (op *operation) begin() error {
+func (op *operation) begin(ctx context.Context) error {
 	if err := op.needsYes(op.yes || op.dryRun || op.asksOnlyIfItCan, op.kind); err != nil {
 		return err
 	}
 	if op.timeout < 0 {
 		return usagef("for example --timeout 5m", "--timeout must not be negative")
 	}
-	return op.connect()
+	err := op.connect()
+	if err == nil && !op.dryRun && op.kind != restoreKind && op.options.Stamp == nil {
+		op.options.Stamp = new(op.workflow().Stamp(ctx))
+	}
+	return err
 }
 
 // change returns what the operation asks for.
@@ -252,6 +252,9 @@ func (op *operation) change(ctx context.Context) *client.Change {
 	ch := cmp.Or(op.prepared, &client.Change{Request: op.req})
 	ch.Why, ch.Replace, ch.ProposalTimeout, ch.WaitTimeout = op.why, op.replace, op.timeout, op.timeout
 	ch.DeleteState, ch.DeleteOnly, ch.KeepsSystem = op.deleteState, op.deletedServices(), op.keepsSystem()
+	if op.options.Stamp != nil {
+		ch.Stamp = *op.options.Stamp
+	}
 	if op.readAgain != nil {
 		ch.Merge = func(context.Context) error {
 			err := op.readAgain()
@@ -283,7 +286,7 @@ func (op *operation) execute(ctx context.Context) error {
 	}
 	op.accepted = true
 	if op.timeout == 0 {
-		d.NodePatience = deadNodePatience
+		d.NodePatience = api.DeadNodePatience
 	}
 	switch {
 	case d.Finished && d.UpdatesProject:

@@ -41,7 +41,7 @@ func newDownCommand(c *console) *cobra.Command {
 			if op.deleteState && op.noWait {
 				return usagef("use only one of the two flags", "--volumes cannot be combined with --no-wait, because the command has to wait until the services have stopped")
 			}
-			if err := op.begin(); err != nil {
+			if err := op.begin(cmd.Context()); err != nil {
 				return err
 			}
 			if err := op.sureOfSystem(cmd.Context(), cmd, op.client, compose.ServiceNames(args)); err != nil {

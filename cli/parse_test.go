@@ -2,6 +2,7 @@ package cli
 
 import (
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -47,7 +48,7 @@ func TestBrokenModel(t *testing.T) {
 	got = invoke(t, n, []string{"plan", "--json", filepath.Join(dir)})
 	got.want(t, 1)
 	wantContains(t, got.out, `"code":"invalid_model"`, `"where":"services.hcl:`, `"diagnostics":[`)
-	if len(n.requests) > 0 {
+	if slices.ContainsFunc(n.requests, func(r string) bool { return r != "POST /v1/deploy/stamp" }) { // the stamp comes before the files are read
 		t.Errorf("asked the node: %v", n.requests)
 	}
 }

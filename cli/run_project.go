@@ -108,7 +108,7 @@ func (op *operation) deploySurroundings(ctx context.Context, ch *client.Change) 
 	if d.Finished {
 		return nil
 	}
-	d.Services, d.NodePatience = ch.Request.Only, deadNodePatience // the service itself may be failing until the command has run
+	d.Services, d.NodePatience = ch.Request.Only, api.DeadNodePatience // the service itself may be failing until the command has run
 	_, err = op.watch(ctx, op.client, d, 0)
 	if _, hasFailed := errors.AsType[*client.ServiceError](err); hasFailed && !d.Unchanged && !d.Plan.KeepsRunning { // so it is being rolled back
 		d.Services = nil

@@ -365,7 +365,8 @@ func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreReq
 		_, err = runRequestsOnNode(ctx, client, api.StepRestore, wanted, note)
 		return done, err
 	}
-	for _, req := range wanted {
+	for i, req := range wanted {
+		req.MoreFollow = i < len(wanted)-1
 		one, err := client.Restore(ctx, req)
 		if err != nil {
 			return nil, err
@@ -379,7 +380,7 @@ func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreReq
 func (c *console) restoreOnto(ctx context.Context, asked api.RestoreRequest, node string, yes, dryRun bool) error {
 	op := &operation{console: c, kind: restoreKind, yes: yes, dryRun: dryRun}
 	op.req = api.PlanRequest{System: asked.System, Services: []string{asked.Service}, Node: node, Snapshot: asked.Generation}
-	if err := op.begin(); err != nil {
+	if err := op.begin(ctx); err != nil {
 		return err
 	}
 	return op.execute(ctx)

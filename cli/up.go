@@ -127,7 +127,7 @@ func (u *upOperation) removeAnonymousVolumes(cmd *cobra.Command) error {
 	if err := refuseCombination(cmd, "renew-anon-volumes", "no-recreate", "no-wait", "json"); err != nil {
 		return err
 	}
-	if err := u.begin(); err != nil {
+	if err := u.begin(ctx); err != nil {
 		return err
 	}
 	if err := u.readModel(ctx, u.projectDir()); err != nil {
@@ -151,7 +151,8 @@ func (u *upOperation) removeAnonymousVolumes(cmd *cobra.Command) error {
 // followUp returns another operation on the same system, with the same answers to questions.
 func (op *operation) followUp(kind string) *operation {
 	req := api.PlanRequest{Kind: kind, System: op.req.System, StopTimeout: op.req.StopTimeout}
-	return &operation{console: op.console, kind: kind, client: op.client, req: req, yes: op.yes, dryRun: op.dryRun, why: op.why, asksOnlyIfItCan: true}
+	return &operation{console: op.console, kind: kind, client: op.client, req: req, yes: op.yes, dryRun: op.dryRun, why: op.why, asksOnlyIfItCan: true,
+		options: client.DeployOptions{Stamp: op.options.Stamp}} // a later stamp would overtake op
 }
 
 // presentContainers returns the containers of some services, or of all if none is named.

@@ -99,6 +99,7 @@ type Node struct {
 	redirecting   redirectSupportCache
 	looks         *looks
 	keeperStarted chan struct{} // capacity 1: a new keeper may support other features
+	hasCluster    chan struct{} // closed when cluster is set; raft calls other nodes earlier
 
 	restarted bool   // the agent has restarted within this process
 	restart   func() // restarts the agent within this process
@@ -272,7 +273,8 @@ func (n *Node) openMesh(ctx context.Context) error {
 		return err
 	}
 	n.onClose(func() { n.logClose("mesh", n.mesh.Close()) })
-	n.peers = rpc.NewClient(n.mesh.Dial)
+	n.hasCluster = make(chan struct{})
+	n.peers = rpc.NewClient(rpc.Dialer(n.mesh.Dial).UntilDeath(n.awaitDeath))
 	n.onClose(n.peers.Close)
 	if len(f.Join) > 0 {
 		if err := n.mesh.Rejoin(f.Join...); err != nil {
@@ -325,8 +327,17 @@ func (n *Node) openRaft(context.Context) error {
 	n.builds = build.New(build.Config{Chores: n.chores, Dir: n.cfg.Dir, Node: n.id.ID, Key: n.id.Key, Replica: n.fsm, Store: n.store, Fetch: n.content.Fetch, Hold: n.content.AskToHold, Peers: n.peers, Emit: n.emit, Log: n.log})
 	n.disk = disk.New(disk.Config{Dir: n.cfg.Dir, LogFile: raftfsm.LogPath(n.dir.raft()), Replica: n.fsm, Emit: n.emit, Log: n.log})
 	n.cluster = cluster.New(n.id.ID, n.cfg.Name, cluster.Replica{Node: n.fsm, Disk: n.disk}, n.mesh, n.peers, n.journal, n.known)
+	close(n.hasCluster)
 	n.pins.Follow(n.fsm.State)
 	return nil
+}
+
+func (n *Node) awaitDeath(ctx context.Context, node string, p mesh.Proto) {
+	select {
+	case <-n.hasCluster:
+		n.cluster.AwaitDeath(ctx, node, p)
+	case <-ctx.Done():
+	}
 }
 
 // dialFeed connects to a raft server that this node may follow: the feed decides what the node does.

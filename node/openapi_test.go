@@ -350,6 +350,17 @@ func (n tour) project() {
 		}
 	}
 	n.must(n.Turn(n.t.Context(), api.TurnRequest{System: req.System, Ticket: "ticket", Leave: true}))
+	earlier, err := n.Stamp(n.t.Context())
+	n.must(earlier, err)
+	later, err := n.Stamp(n.t.Context())
+	n.must(later, err)
+	n.must(n.Turn(n.t.Context(), api.TurnRequest{System: req.System, Ticket: "ticket", Unchanged: &api.Unchanged{Stamp: later, Base: 1}}))
+	stalled := req
+	stalled.Stamp, stalled.Files = earlier, map[string][]byte{api.ComposeModelFile: []byte(`service "b" { type = "echo" }`)}
+	_, planErr := n.Plan(n.t.Context(), stalled)
+	if _, err := n.Deploy(n.t.Context(), api.DeployRequest{PlanRequest: stalled, Proposal: "stalled", Base: 1}); api.CodeOf(planErr) != api.CodeOvertaken || api.CodeOf(err) != api.CodeOvertaken {
+		n.t.Errorf("a request that began before one that had nothing to change: %v, and %v", planErr, err)
+	}
 	outdated := req
 	outdated.MergedWith = new(uint64)
 	if _, err := n.Plan(n.t.Context(), outdated); api.CodeOf(err) != api.CodeOutdated {

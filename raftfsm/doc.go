@@ -91,6 +91,7 @@
 //	                                                90 ErasePreview
 //	                                                91 BeginTask
 //	                                                92 EndTask
+//	                                                93 RecordRequest
 //
 // A newer version, an unknown kind or an unknown field causes a *MustUpgradeError: the node stops applying, keeps its
 // State and does not lead. So a new field of a command must be omitempty, and may be set only under a state version
@@ -123,7 +124,7 @@
 //	28 certificates 29 replication   30 entrances     31 arrivals
 //	32 addresses    33 dns-records  34 losses        35 known-ports
 //	36 mounts       37 one-offs      38 previews      39 data-records
-//	40 command-ends 41 tasks
+//	40 command-ends 41 tasks         42 requests
 //
 // # Forwarded proposal, and its reply
 //

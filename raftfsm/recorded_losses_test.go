@@ -72,6 +72,9 @@ func (s *sim) recordMount() {
 			state.EndTask{System: system, ID: "import", Failure: &state.TaskFailure{Code: "aborted"}})
 	}
 	s.accept(state.SetPreview{System: "pr-1", Preview: state.Preview{CopyOf: system, Ending: true}}, state.ErasePreview{System: "pr-1"})
+	for _, services := range [][]string{{"conf"}, nil, {"conf"}} {
+		s.accept(state.RecordRequest{System: system, Request: state.Request{Stamp: state.Stamp{Index: 1}, Services: services, By: "ann"}})
+	}
 	release := state.ReleaseMount{Component: r.CustodyKey(), Epoch: 2, At: s.now}
 	s.apply(release)
 	s.accept(state.SwitchOff{ID: a, Epoch: 1}, release)

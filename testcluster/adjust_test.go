@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -110,6 +111,33 @@ func TestExecOutlastsSilence_Long(t *testing.T) {
 	succeeded(t, typed.Close())
 	if err := <-ended; err != nil || out.String() != "before after" {
 		t.Errorf("%q, %v", out.String(), err)
+	}
+}
+
+// TestExecFollowsAFailover_Long: a command that is typed before the cluster has noticed a power cut runs on the service's new node.
+func TestExecFollowsAFailover_Long(t *testing.T) {
+	c := real(t, 3)
+	from := c.Node(0)
+	deployed(t, from.Deploy(Model{Services: []Service{{Name: "web", Pin: []string{"n2", "n3"}}}}))
+	c.AwaitSettled(smokeTimeout, 1)
+	victim, err := nodeOf(from, "web")
+	succeeded(t, err)
+	input, typed := io.Pipe()
+	ended := make(chan error, 1)
+	go func() {
+		_, err := from.API().Exec(t.Context(), api.ExecRequest{Service: "web", Command: []string{"cat"}}, api.ExecStreams{In: input, Out: io.Discard, Errors: io.Discard})
+		ended <- errors.Join(err, input.Close())
+	}()
+	fmt.Fprint(typed, "the session is open")
+	victim.PowerOff()
+	says(t, cli(t, from, "exec", "web", "--", "sh", "-c", "echo on $ISONOMIA_NODE"), ExitDone, "on "+map[string]string{"n2": "n3", "n3": "n2"}[victim.Name])
+	select {
+	case err := <-ended:
+		if err == nil {
+			t.Error("the session on the dead node has succeeded")
+		}
+	case <-time.After(30 * time.Second):
+		t.Error("the session on the dead node still waits")
 	}
 }
 

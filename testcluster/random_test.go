@@ -246,7 +246,7 @@ func (d *randomDriver) typeCommands(step randomops.Step, mustSucceed bool) (outc
 			err = disturbance
 		case r.Err != nil && (step.Kill == nil || step.Kill.Victim != randomops.TheCommand):
 			err = fmt.Errorf("%s did not end by itself: %w", line, r.Err)
-		case r.Code != 0 && mustSucceed && !d.lacksRoomToCopyAPack(c, r):
+		case r.Code != 0 && mustSucceed && !d.lacksRoomToCopyAPack(c, r) && !wasOvertaken(i, results):
 			err = fmt.Errorf("%s failed, and had no reason to", line)
 		case r.Code == 0 && d.model.MustFail(c):
 			err = fmt.Errorf("%s succeeded without the disk", line)

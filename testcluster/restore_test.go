@@ -82,6 +82,9 @@ func TestTakeOverByHand_Long(t *testing.T) {
 		t.Errorf("status does not say what db waits for:\n%s", r.Stdout)
 	}
 	Await(t, "a take-over", smokeTimeout, func() error { return cli(t, from, "restore", "db", "--take-over", "--yes").Failure() })
+	if status, err := from.API().Status(t.Context(), "", false); err != nil || slices.ContainsFunc(status.Instances, func(in api.Instance) bool { return !in.Obsolete && in.Phase != api.PhaseActive }) {
+		t.Errorf("the take-over has not waited for the services: %+v, %v", status.Instances, err)
+	}
 	awaitElsewhere(t, from, "db", victim)
 	if got := stateOf(t, w); got != state {
 		t.Errorf("it goes on from %d bytes, not from the %d that were copied", len(got), len(state))

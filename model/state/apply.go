@@ -148,6 +148,8 @@ func (t *tx) apply(c Command) Result {
 		return t.beginTask(c)
 	case EndTask:
 		return t.endTask(c)
+	case RecordRequest:
+		return t.recordRequest(c)
 	case SetProject:
 		return t.setComposeProjectFiles(c)
 	case SetMaintenance:

@@ -154,6 +154,9 @@ const (
 	MaxDNSValues = 64 // of one host
 )
 
+// maxRequests bounds Requests.Latest of a system that is only ever deployed in parts.
+const maxRequests = 64
+
 // maxFailure bounds the bytes of Replication.Failure.
 const maxFailure = 512
 

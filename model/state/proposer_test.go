@@ -32,7 +32,7 @@ func said() map[string]struct {
 		"SetPreview":  {state.SetPreview{}, false}, "ErasePreview": {state.ErasePreview{}, false},
 		"StartEmpty":  {state.StartEmpty{}, false},
 		"DiscardData": {state.DiscardData{Nodes: []string{w}}, false}, "ReportDiscarded": {state.ReportDiscarded{Node: w}, true},
-		"BeginTask": {state.BeginTask{}, false}, "EndTask": {state.EndTask{}, false},
+		"BeginTask": {state.BeginTask{}, false}, "EndTask": {state.EndTask{}, false}, "RecordRequest": {state.RecordRequest{}, false},
 		"BeginOneOff": {state.BeginOneOff{OneOff: state.OneOff{InstanceSpec: state.InstanceSpec{Node: w}}}, false}, "EndOneOff": {state.EndOneOff{Key: state.InstanceKey(w, "run")}, true},
 		"ReportMount": {state.ReportMount{Node: w}, true}, "ReleaseMount": {state.ReleaseMount{}, false},
 		"GiveUpState": {state.GiveUpState{Node: w}, true}, "DrainNode": {state.DrainNode{ID: w}, false},

@@ -60,6 +60,7 @@ type State struct {
 	DataRecords  Table[DataRecord]  // by system/service, since Version 26
 	CommandEnds  Table[CommandEnd]  // by SystemKey(system, log index)/key of the one-off container, since Version 26
 	Tasks        Table[Task]        // by system, since Version 26
+	Requests     Table[Requests]    // by system, since Version 26
 	KnownPorts   Table[KnownPort]   // by KnownPort.Key, since Version 18
 
 	Numbers    Table[string]   // index: Reservation.portNumberIndexKey -> Reservation.Key

@@ -135,3 +135,17 @@ func isLeftAloneSince(s *State, r Instance, first uint64) bool {
 	}
 	return true
 }
+
+// PendingReplacements returns the instances that the cluster has placed by itself, as in a failover, and that do not run yet or have failed. It returns
+// none if the system can do nothing more without a dead node.
+func PendingReplacements(s *State, system string) (all []Instance) {
+	for r := range unfinishedInstances(s, system) {
+		if g, _ := s.Generation(system, r.First); g.Kind == KindAdapt && !r.Obsolete && r.Halted == "" && r.Phase != Active && !s.Nodes.At(r.Node).Down {
+			all = append(all, r)
+		}
+	}
+	if len(all) == 0 || len(AwaitedNodes(s, system)) > 0 {
+		return nil
+	}
+	return all
+}

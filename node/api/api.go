@@ -38,6 +38,7 @@ const (
 	CodeInvalidModel = "invalid_model"
 	CodeStale        = "stale"     // somebody else deployed meanwhile: plan again
 	CodeOutdated     = "outdated"  // the deployment in PlanRequest.MergedWith was replaced: merge again
+	CodeOvertaken    = "overtaken" // the request would undo one that has a later PlanRequest.Stamp
 	CodeNoQuorum     = "no_quorum" // no leader could be reached in time
 	CodeNotFound     = "not_found"
 	CodeConflict     = "conflict"
@@ -424,6 +425,9 @@ type PlanRequest struct {
 	KeepDependents bool `json:"keep_dependents,omitempty"`
 	// MergedWith is DeployedProject.Intent, if the request takes anything over from that deployment. The error has CodeOutdated if there is a newer one.
 	MergedWith *uint64 `json:"merged_with,omitempty"`
+	// Stamp is from POST /v1/deploy/stamp. A deploy, undeploy or rollback fails with CodeOvertaken if it would undo a request that began later. Without
+	// a stamp, a request begins when the leader accepts it.
+	Stamp Stamp `json:"stamp,omitzero"`
 	// WithState makes a rollback bring back the data of the changed services, too.
 	WithState bool `json:"with_state,omitempty"`
 	// AbandonVolumes lets a deploy or a rollback go on although a service would no longer see the data in one of its volumes,

@@ -22,6 +22,10 @@ import (
 	"time"
 )
 
+// DeadNodePatience is how long a command that is under way waits for a node that is down. It covers the restart of an agent, the silence of a slow
+// machine, and the move of services without data.
+const DeadNodePatience = 15 * time.Second
+
 // Deadlines of a request, from its start to the end of its answer. They are longer than a node's own wait for a leader,
 // so that the node's error, which says more, normally comes first.
 const (

@@ -86,6 +86,8 @@ type RestoreRequest struct {
 	// TakeOver lets a state whose node is down go on elsewhere from the snapshot. Data that the node wrote later are
 	// only on that node.
 	TakeOver bool `json:"take_over,omitempty"`
+	// MoreFollow says that another take-over follows. Without it, the answer to a take-over waits until the services run.
+	MoreFollow bool `json:"more_follow,omitempty"`
 	// Force has a take-over not wait for the end of the service's lease. The caller knows that its machine is off.
 	Force bool   `json:"force,omitempty"`
 	By    string `json:"by,omitempty"` // see DeployRequest

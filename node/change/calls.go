@@ -59,6 +59,7 @@ var (
 	// A retry of callCompose is idempotent, because the proposal has an id.
 	callCompose = rpc.Call[Submission, api.DeployReply]{Pattern: "POST /v1/compose", From: rpc.AsRoute, Idempotent: true, Timeout: 20 * time.Second, FirstTry: 5 * time.Second}
 	callTurn    = rpc.Call[api.TurnRequest, api.Turn]{Pattern: "POST /v1/deploy/turn", From: rpc.AsRoute, Idempotent: true, Timeout: cluster.LeaderCallTimeout}
+	callStamp   = rpc.Call[struct{}, api.Stamp]{Pattern: "POST /v1/deploy/stamp", From: rpc.AsRoute, Idempotent: true, Timeout: 3 * time.Second}
 	callProject = rpc.Call[api.ProjectRequest, api.DeployedProject]{Pattern: "POST /v1/project", From: rpc.AsRoute, Idempotent: true, Timeout: cluster.LeaderCallTimeout}
 )
 

@@ -13,8 +13,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/locks"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -50,6 +52,9 @@ type Deployer struct {
 	proposed sync.Map // the keys are *api.PlanRequest: those of Deploy under way
 	queues   deployQueues
 	copying  sync.Map // by system: a function that returns the api.Transfer of the import that this node carries out
+
+	stamps    atomic.Uint64 // how many this agent has given out
+	composing locks.ByName  // by system: held from the reading of State until the request is in the log
 }
 
 // Authorizer refuses a plan if the caller may not let a system use these resources of other systems or of the machine.
@@ -77,6 +82,9 @@ func (n *Deployer) Plan(ctx context.Context, req api.PlanRequest, authorize Auth
 			s = withNewSecrets(newer, cluster.SystemOf(req.System), req.NewSecrets)
 			u, err = planChange(s, req, schemas)
 		}
+	}
+	if err == nil {
+		err = checkNotOvertaken(s, req, u, len(req.NewSecrets) > 0)
 	}
 	if err == nil && req.Kind == state.KindRollback {
 		err = n.checkPackagesNotEvicted(brief, s, &u)
@@ -222,12 +230,13 @@ func timeToCompose(req Submission) time.Duration {
 // ComposeHere composes again on the leader's State and stores the generation. It refuses if the result is not the plan
 // that the operator saw.
 func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployReply, error) {
+	system := cluster.SystemOf(req.System)
+	defer n.composing.Lock(system)()
 	at := time.Now().UTC() // before State is read: reconcile.Decide concludes from it which nodes the generation was composed for
 	s, err := n.Cluster.Raft.Read(ctx)
 	if err != nil {
 		return api.DeployReply{}, err
 	}
-	system := cluster.SystemOf(req.System)
 	if p, done := s.Proposals.Get(req.Proposal); done {
 		return api.DeployReply{System: system, Generation: p.Result.Generation, Intent: p.Result.Intent, Index: p.Index}, nil
 	}
@@ -238,18 +247,26 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 		return api.DeployReply{}, UpgradeUnfinished(s)
 	}
 	u, err := planRequest(s, req)
+	if err == nil {
+		err = checkNotOvertaken(s, req.PlanRequest, u, len(req.Secrets) > 0 || req.Deletes != nil)
+	}
 	if err != nil {
 		return api.DeployReply{}, err
+	}
+	var record []state.Command
+	if req.Useless == "" {
+		record = n.recordOfRequest(s, req.PlanRequest, u, req.By)
 	}
 	n.queues.admitted.RLock()
 	defer n.queues.admitted.RUnlock()
 	sys, first := s.Systems.At(system), n.queues.waitsFor(s, system, u.draft.Kind, req.Ticket, time.Now())
 	switch {
 	case u.same && req.Deletes != nil: // an earlier undeploy has removed the services, or is removing them
-		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true}, n.beginTask(ctx, system, deletionTask(req, sys.Intent))
+		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true},
+			cmp.Or(n.proposeRecord(ctx, record), n.beginTask(ctx, system, deletionTask(req, sys.Intent)))
 	case u.same:
 		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true},
-			cmp.Or(n.storePreviewTerms(ctx, u.terms), n.updateComposeProject(ctx, s, req, u.draft.Source))
+			cmp.Or(n.proposeRecord(ctx, record), n.storePreviewTerms(ctx, u.terms), n.updateComposeProject(ctx, s, req, u.draft.Source))
 	case len(u.strangers) > 0 && !req.Replace:
 		return api.DeployReply{}, &api.Error{Code: api.CodeConflict, Where: system,
 			Message: fmt.Sprintf("this deployment has nothing to do with what runs as system %s, and would stop these services: %s", system, strings.Join(u.strangers, ", ")),
@@ -265,7 +282,7 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 		return api.DeployReply{}, &api.Error{Code: api.CodeStale, Message: "the cluster changed since the plan was made", Hint: "Make a new plan, and review it."}
 	}
 	if len(req.HostPaths) > 0 {
-		return n.acceptImport(ctx, s, system, req)
+		return n.acceptImport(ctx, s, system, req, record)
 	}
 	d := u.draft
 	if req.Deletes != nil {
@@ -286,7 +303,7 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 	if err := n.storePreviewTerms(ctx, u.terms); err != nil {
 		return api.DeployReply{}, err
 	}
-	res, err := n.proposeAll(ctx, u.plan.Commands(d))
+	res, err := n.proposeAll(ctx, append(record, u.plan.Commands(d)...))
 	if err != nil {
 		return api.DeployReply{}, err
 	}

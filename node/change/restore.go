@@ -75,31 +75,51 @@ func (n *Restorer) restoreAsAsked(ctx context.Context, req api.RestoreRequest) (
 		return api.Restored{}, err
 	}
 	done, err := snapshotter.BetweenCycles(ctx, n.Cluster.Raft.State, req.System, req.Service, func() (api.Restored, error) { return n.restore(ctx, req) })
-	if isTakeOver := req.TakeOver && done.Node == ""; err == nil && isTakeOver && !done.Undeployed && done.Destination == "" { // the node that led it may have waited
-		done.Destination = n.awaitDestination(ctx, req.System, req.Service)
+	if isTakeOver := req.TakeOver && done.Node == ""; err == nil && isTakeOver && !done.Undeployed && !req.MoreFollow {
+		err = n.awaitTakenOver(ctx, req.System, req.Service)
+		done.Destination = view.Destination(n.Cluster.Raft.State(), req.System)
 	}
 	return done, err
 }
 
-// placementPatience is how long the answer to a take-over waits for the leader to place the services.
-const placementPatience = 3 * time.Second
+const (
+	// placementPatience is how long a take-over waits for the leader to place its service.
+	placementPatience = time.Minute
+	// partialPlacementPatience replaces it while the system has other data on a dead node, which the leader may need to place anything.
+	partialPlacementPatience = 3 * time.Second
+)
 
-// awaitDestination says where the services continue after a take-over, or returns "". It waits only after the last take-over of a system,
-// because the leader may need all of them to place anything, and the client sends the next one after this answer.
-func (n *Restorer) awaitDestination(ctx context.Context, system, service string) string {
-	ctx, cancel := context.WithTimeout(ctx, placementPatience)
-	defer cancel()
-	s := n.Cluster.Raft.State()
-	isToCome := func(r health.Remedy) bool { return r.Action == health.RemedyTakeOver || r.Action == health.RemedyWait }
-	if slices.ContainsFunc(health.Remedies(parsed.Model, s, system, time.Now()), isToCome) {
-		return ""
+// awaitTakenOver waits until the services that a take-over has moved run, as far as they can without other data that is on a dead node.
+func (n *Restorer) awaitTakenOver(ctx context.Context, system, service string) error {
+	failure := func(what string) error {
+		return &api.Error{Code: api.CodeFailed, Where: service, Message: service + " was taken over, but " + what, Hint: "The cluster keeps trying, so do not repeat the take-over. See isonomia status."}
 	}
-	for err := error(nil); err == nil; s, err = n.Cluster.Raft.Wait(ctx, s.Index+1) {
-		if r, err := reconcile.StateInstance(s, system, service); err == nil && !s.Nodes.At(r.Node).Down {
-			return view.Destination(s, system)
+	isToCome := func(r health.Remedy) bool { return r.Action == health.RemedyTakeOver || r.Action == health.RemedyWait }
+	isPartial, patience := slices.ContainsFunc(health.Remedies(parsed.Model, n.Cluster.Raft.State(), system, time.Now()), isToCome), placementPatience
+	if isPartial {
+		patience = partialPlacementPatience
+	}
+	isPlaced := func() bool {
+		s := n.Cluster.Raft.State()
+		r, err := reconcile.StateInstance(s, system, service)
+		return err == nil && !s.Nodes.At(r.Node).Down
+	}
+	if !wait.Retry(ctx, patience, 50*time.Millisecond, isPlaced) && !isPartial {
+		return failure("no node runs it yet")
+	}
+	for range wait.Changes(ctx, n.Cluster.Raft.Watch) {
+		s := n.Cluster.Raft.State()
+		pending := state.PendingReplacements(s, system)
+		in, _ := s.Intent(system, s.Systems.At(system).Intent)
+		if len(pending) == 0 {
+			return nil
+		}
+		// Until the intent is stuck, the leader may fall back to an older snapshot.
+		if in.Outcome == state.Stuck && slices.ContainsFunc(pending, func(r state.Instance) bool { return r.Phase == state.Failed }) {
+			return failure("a service has failed: " + in.Reason)
 		}
 	}
-	return ""
+	return ctx.Err()
 }
 
 func (n *Restorer) awaitStart(ctx context.Context, req api.RestoreRequest) {

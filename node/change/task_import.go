@@ -21,7 +21,7 @@ import (
 // A deployment that turns host paths into volumes is a task with four steps: stop the writers, copy the files, deploy, and start what is still stopped.
 
 // acceptImport records a deployment whose plan was approved with the files still to come.
-func (n *Deployer) acceptImport(ctx context.Context, s *state.State, system string, req Submission) (api.DeployReply, error) {
+func (n *Deployer) acceptImport(ctx context.Context, s *state.State, system string, req Submission, record []state.Command) (api.DeployReply, error) {
 	var writers []string
 	for _, from := range req.HostPaths {
 		writers = append(writers, plan.WritersOfHostPath(s, system, from.Path)...)
@@ -38,7 +38,7 @@ func (n *Deployer) acceptImport(ctx context.Context, s *state.State, system stri
 	if imported.Request, err = n.Vault.SealRequest(system, req); err != nil {
 		return api.DeployReply{}, err
 	}
-	res, err := n.proposeAll(ctx, []state.Command{state.BeginTask{System: system, Task: state.Task{ID: req.Proposal, By: req.By, Import: imported}}})
+	res, err := n.proposeAll(ctx, append(record, state.BeginTask{System: system, Task: state.Task{ID: req.Proposal, By: req.By, Import: imported}}))
 	if err != nil {
 		return api.DeployReply{}, err
 	}

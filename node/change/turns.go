@@ -133,7 +133,10 @@ func (n *Deployer) Turn(ctx context.Context, req api.TurnRequest) (api.Turn, err
 	if req.Ticket == "" || len(req.Ticket) > maxTicketLength {
 		return api.Turn{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("the request needs a ticket of 1 to %d characters", maxTicketLength)}
 	}
-	return rpc.OnLeader(ctx, callTurn, n.Cluster.All, req, func(_ context.Context, req api.TurnRequest) (api.Turn, error) {
+	return rpc.OnLeader(ctx, callTurn, n.Cluster.All, req, func(ctx context.Context, req api.TurnRequest) (api.Turn, error) {
+		if req.Unchanged != nil {
+			return api.Turn{}, n.recordUnchanged(ctx, req.System, *req.Unchanged, req.By)
+		}
 		s, now := n.Cluster.Raft.State(), time.Now()
 		if isQueued(req.Kind) && s.Systems.Has(req.System) {
 			n.queues.ask(s, req, now)

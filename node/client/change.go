@@ -53,6 +53,8 @@ type Change struct {
 	ProposalTimeout time.Duration
 	// WaitTimeout limits the wait for other deployments of the system; 0 means no limit.
 	WaitTimeout time.Duration
+	// Stamp says when the command began: see Client.Stamp. Prepare sets it; if it is zero, the command begins with Submit.
+	Stamp api.Stamp
 	// Merge prepares the change again, when the deployment in Request.MergedWith has been replaced. Without it, Submit then fails.
 	Merge func(context.Context) error
 
@@ -62,6 +64,12 @@ type Change struct {
 	Edits EditedFiles
 
 	prepared *preparation // nil unless the change comes from Prepare
+}
+
+func (ch *Change) stampedRequest() api.PlanRequest {
+	req := ch.Request
+	req.Stamp = cmp.Or(req.Stamp, ch.Stamp)
+	return req
 }
 
 // notesFor returns the notes that the client adds to a plan. Those of the translation are left out if nothing changes.
@@ -144,6 +152,9 @@ func (c *Client) Apply(ctx context.Context, ch *Change) (api.DeployReply, error)
 // it to be sent again.
 func (c *Client) Submit(ctx context.Context, ch *Change) (*Deployment, error) {
 	d := &Deployment{Kind: cmp.Or(ch.Request.Kind, api.KindDeploy)}
+	if ch.Stamp == (api.Stamp{}) && slices.Contains([]string{api.KindDeploy, api.KindUndeploy, api.KindRollback}, d.Kind) {
+		ch.Stamp = c.Stamp(ctx)
+	}
 	err := c.prepareDataDeletion(ctx, ch, d)
 	if err == nil {
 		err = c.proposeChange(ctx, ch, d)
@@ -266,13 +277,13 @@ func (c *Client) planAndSend(ctx context.Context, plans *planApprover, d *Deploy
 	d.UpdatesProject = plans.updatesProject
 	if d.Plan.Settled != nil && !d.UpdatesProject && ch.Request.TTL == nil {
 		d.DeployReply, d.deletes = *d.Plan.Settled, nil
-		return nil
+		return plans.place.reportUnchanged(ctx, ch.stampedRequest(), d.Plan)
 	}
 	if d.Kind == api.KindRun && len(ch.Request.Services) > 0 {
 		d.output.since = c.jobLogEndTime(ctx, cmp.Or(ch.Request.System, api.DefaultSystem), ch.Request.Services[0])
 	}
 	d.proposal = newProposalID()
-	req := api.DeployRequest{PlanRequest: ch.Request, Proposal: d.proposal, Base: d.Plan.Base, Digest: d.Plan.Digest, Why: ch.Why,
+	req := api.DeployRequest{PlanRequest: ch.stampedRequest(), Proposal: d.proposal, Base: d.Plan.Base, Digest: d.Plan.Digest, Why: ch.Why,
 		Replace: ch.Replace, Secrets: plans.requestSecrets, Ticket: plans.place.request.Ticket, Deletes: d.deletes}
 	if p := ch.prepared; p != nil && len(p.hostPathImports) > 0 {
 		req.HostPaths, d.importsHostPaths = p.hostPathImports, true

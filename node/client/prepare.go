@@ -35,6 +35,8 @@ type DeployOptions struct {
 	System, DefaultSystem string
 	FromCluster           bool // deploy the Compose files that the cluster stores, instead of local files
 	DryRun                bool // the change is only for Client.Plan, so no data is uploaded and no question is asked
+	// Stamp is Change.Stamp, if the command began before Prepare.
+	Stamp *api.Stamp
 	// LikeUp keeps the deployed images, and the services of profiles that are not enabled, as docker compose up does.
 	LikeUp bool
 
@@ -107,6 +109,11 @@ func (c *Client) newPreparation(dir string, opts DeployOptions) *preparation {
 // repeats these steps in the same Change, so do not copy it. Errors in the files are returned as a *ModelError.
 func (c *Client) Prepare(ctx context.Context, dir string, opts DeployOptions) (*Change, error) {
 	p := c.newPreparation(dir, opts)
+	if opts.Stamp != nil {
+		p.change.Stamp = *opts.Stamp
+	} else if !opts.DryRun {
+		p.change.Stamp = c.Stamp(ctx)
+	}
 	if err := p.prepare(ctx); err != nil {
 		return nil, err
 	}

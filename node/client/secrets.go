@@ -37,7 +37,7 @@ func (c *Client) planWithSecrets(ctx context.Context, ch *Change) (plan api.Plan
 	if differences.Secrets, err = ch.withoutOutdatedSecrets(differences); err != nil {
 		return plan, differences, err
 	}
-	req := ch.Request
+	req := ch.stampedRequest()
 	req.NewSecrets = slices.Concat(req.NewSecrets, differences.Secrets)
 	plan, err = c.API.Plan(ctx, req)
 	plan.Warnings = append(plan.Warnings, ch.Warnings...)

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
@@ -63,6 +64,27 @@ func (q *queuePlace) keepWaitingFor(first string) error {
 	}
 	q.shown = first
 	return nil
+}
+
+// Stamp marks the beginning of a command. With it, the cluster refuses a change that would undo the result of a command that began later. It is
+// zero if the node cannot give one; the requests that follow report an error that lasts.
+func (c *Client) Stamp(ctx context.Context) api.Stamp {
+	stamp, _ := c.API.Stamp(ctx)
+	return stamp
+}
+
+// reportUnchanged tells the leader of a request that has nothing to change. A commit that reverts another one must overtake it too.
+func (q *queuePlace) reportUnchanged(ctx context.Context, req api.PlanRequest, plan api.Plan) error {
+	if req.Stamp == (api.Stamp{}) || req.OneOff != nil {
+		return nil
+	}
+	turn := q.request
+	turn.Unchanged = &api.Unchanged{Stamp: req.Stamp, Base: plan.Base, Services: slices.Concat(req.Only, req.Services)}
+	for again := q.newBackoff(lostReplyTimeout); ; {
+		if _, err := q.API.Turn(ctx, turn); !isTransient(err) || !again.wait(ctx) {
+			return err
+		}
+	}
 }
 
 // leave gives up the place. If that fails, the place expires.

@@ -20,7 +20,7 @@ func HasExited(in api.Instance) bool {
 // WaitForExits calls exited once for each of the instances, when its program exits, until exited returns false. An instance that has exited already
 // counts at once. If an instance is replaced before its exit is known, as in a failover, WaitForExits waits for its successor instead.
 func (c *Client) WaitForExits(ctx context.Context, system string, instances []api.Instance, exited func(api.Instance, api.Exit) (goOn bool)) error {
-	waiting := slices.Clone(instances)
+	waiting, lastWithoutLost := slices.Clone(instances), time.Now()
 	for again := c.newBackoff(nodeReconnectTimeout); ; {
 		status, err := c.API.Status(ctx, system, false)
 		if err != nil && isTransient(err) && again.wait(ctx) {
@@ -45,8 +45,23 @@ func (c *Client) WaitForExits(ctx context.Context, system string, instances []ap
 		if waiting = left; len(waiting) == 0 {
 			return nil
 		}
+		if lost, isLost := firstOnDeadNode(status, waiting); !isLost {
+			lastWithoutLost = time.Now()
+		} else if time.Since(lastWithoutLost) > api.DeadNodePatience {
+			return &api.Error{Code: api.CodeFailed, Where: lost.Service, Message: "the exit code of " + lost.Service + " is not known, because its node " + lost.Node + " is down", Hint: "see isonomia status"}
+		}
 		wait.For(ctx, exitPollPause)
 	}
+}
+
+// firstOnDeadNode returns one of the instances that is on a node that is down, and has no successor.
+func firstOnDeadNode(status api.Status, instances []api.Instance) (api.Instance, bool) {
+	for _, before := range instances {
+		if now, _ := presentInstance(status, before); now.Phase == api.PhaseLost {
+			return now, true
+		}
+	}
+	return api.Instance{}, false
 }
 
 // presentInstance returns an instance as it is now, or else its successor.

@@ -37,7 +37,7 @@ func (c *Client) QueryTimeout(lan time.Duration) time.Duration {
 }
 
 // ErrNodeIsDown is the answer of a node that was not asked because it is down.
-const ErrNodeIsDown = rpc.AbsentError("it is down")
+const ErrNodeIsDown = rpc.ErrNodeIsDown
 
 // skipReasonIfDown returns why to skip a node, or "". Unlike WhyUnresponsive it skips only nodes that are down, for work that may wait.
 func (c *Client) skipReasonIfDown(id string) string {

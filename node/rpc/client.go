@@ -37,7 +37,7 @@ type Client struct {
 }
 
 // NewClient returns a Client that opens its streams with dial.
-func NewClient(dial func(ctx context.Context, node string, p mesh.Proto) (net.Conn, error)) *Client {
+func NewClient(dial Dialer) *Client {
 	client := func(p mesh.Proto) *http.Client {
 		return &http.Client{Transport: &http.Transport{
 			DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {

@@ -86,7 +86,10 @@ func askUnlessNodeSkipped[Q, A any](ctx context.Context, c Call[Q, A], cl Cluste
 			return answer, AbsentError(why)
 		}
 	}
-	return Ask(ctx, c, cl.Peers, node, q)
+	if answer, err = Ask(ctx, c, cl.Peers, node, q); errors.Is(err, ErrNodeIsDown) {
+		return answer, ErrNodeIsDown
+	}
+	return answer, err
 }
 
 // Proxy forwards r to a node as the given call, and copies the response or the upgraded connection to w. If it returns an error, nothing has been
@@ -148,10 +151,10 @@ func (all Answers[A]) Silent() (nodes []string) {
 const Silent = "it does not answer"
 
 func missingAnswerReason(err error) string {
-	switch {
-	case errors.As(err, new(AbsentError)):
-		return err.Error()
-	case errors.Is(err, ErrNoRoute):
+	if absent, ok := errors.AsType[AbsentError](err); ok {
+		return absent.Error()
+	}
+	if errors.Is(err, ErrNoRoute) {
 		return "the node's release is too old"
 	}
 	return Silent

@@ -81,7 +81,7 @@ func statusOf(code string) int {
 	switch code {
 	case api.CodeNotFound:
 		return http.StatusNotFound
-	case api.CodeStale, api.CodeOutdated, api.CodeConflict:
+	case api.CodeStale, api.CodeOutdated, api.CodeOvertaken, api.CodeConflict:
 		return http.StatusConflict
 	case api.CodeUsage, api.CodeInvalidModel:
 		return http.StatusUnprocessableEntity

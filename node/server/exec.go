@@ -29,7 +29,7 @@ const observeWithin = 2 * time.Second
 
 // postExec opens a session on the node that runs the service. Any other node passes the connection on.
 func (n *sessions) postExec(w http.ResponseWriter, r *http.Request, req api.ExecRequest, body []byte) error {
-	inst, err := instanceOrOneOffToEnter(n.cluster.State(), n.cluster.Self, req)
+	inst, err := n.liveInstance(r.Context(), req, instanceOrOneOffToEnter)
 	switch {
 	case err != nil:
 		return err
@@ -93,7 +93,7 @@ func (n *sessions) postCopy(w http.ResponseWriter, r *http.Request, req api.Copy
 	if req.EvenIfStopped {
 		choose = oneOffTemplateInstance
 	}
-	inst, err := choose(n.cluster.State(), n.cluster.Self, api.ExecRequest{System: req.System, Service: req.Service, Node: req.Node, Index: req.Index})
+	inst, err := n.liveInstance(r.Context(), api.ExecRequest{System: req.System, Service: req.Service, Node: req.Node, Index: req.Index}, choose)
 	if err != nil {
 		return err
 	}
@@ -254,6 +254,9 @@ func findInstance(s *state.State, here string, req api.ExecRequest, fits func(st
 func notActive(req api.ExecRequest, instances []state.Instance) error {
 	why, hint := "is not running at the moment", statusHint
 	for _, r := range instances {
+		if r.Phase == state.Lost && !r.Obsolete {
+			why = "is not running at the moment, because its node is down"
+		}
 		if r.Phase == state.Sleeping {
 			hint = "The service is sleeping. It starts when a client connects to it."
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -41,11 +42,17 @@ func (n *sessions) postPortForward(w http.ResponseWriter, r *http.Request, req a
 		req.Node = n.cluster.Name
 		return n.tryPortForward(w, r, req, body)
 	}
+	began := time.Now()
 	wait.Retry(r.Context(), forwardWaitTimeout, forwardRetryInterval, func() bool {
 		err = n.tryPortForward(w, r, req, body)
-		return api.CodeOf(err) != api.CodeUnreachable
+		return api.CodeOf(err) != api.CodeUnreachable || time.Since(began) > api.DeadNodePatience && isOnlyOnDeadNodes(n.cluster.State(), req)
 	})
 	return err
+}
+
+func isOnlyOnDeadNodes(s *state.State, req api.ForwardRequest) bool {
+	all, err := portForwardCandidates(s, "", req)
+	return err == nil && !slices.ContainsFunc(all, func(r state.Instance) bool { return !s.Nodes.At(r.Node).Down })
 }
 
 func (n *sessions) tryPortForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) error {

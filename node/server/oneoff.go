@@ -51,6 +51,7 @@ func oneOffTemplateAndEntrypoint(s *state.State, here string, req api.OneOffRequ
 }
 
 func (n *Server) beginOneOff(ctx context.Context, req api.BeginOneOffRequest) (api.OneOff, error) {
+	n.sessions.awaitFailover(ctx, api.ExecRequest{System: req.System, Service: req.Service, Node: req.Node, Index: req.Index})
 	return n.cfg.Deployer.BeginOneOff(ctx, req, n.authorizeUses)
 }
 
@@ -64,6 +65,7 @@ const recordedOneOffTimeout = 10 * time.Second
 // findOneOff returns the instance for a one-off command, and how many words of its command are the entry point.
 func (n *sessions) findOneOff(ctx context.Context, req api.OneOffRequest) (inst state.Instance, words int, err error) {
 	if req.ID == "" {
+		n.awaitFailover(ctx, req.ExecRequest)
 		return oneOffTemplateAndEntrypoint(n.cluster.State(), n.cluster.Self, req)
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordedOneOffTimeout)

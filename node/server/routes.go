@@ -131,6 +131,11 @@ func (n *Server) deploymentRoutes() []route.Route {
 		Details: "Send the request of the plan again, with the plan's `base` and `digest` and a random `proposal`. If the error is `stale`, as it is while another deployment runs, make a new plan.",
 		Body:    route.JSON[api.DeployRequest]("proposal"), Answer: route.JSON[api.DeployReply](),
 	}, {
+		Pattern: "POST /v1/deploy/stamp", Right: access.Look, OfNoSystem: true, Handler: handle(asked(n.cfg.Deployer.Stamp)),
+		ID: "getStamp", Summary: "Mark the beginning of a deployment",
+		Details: "Ask before you read the files, and send the answer as `stamp` with the plan. The cluster then refuses to deploy those files over newer ones.",
+		Body:    route.JSON[struct{}](), Answer: route.JSON[api.Stamp](),
+	}, {
 		Pattern: "POST /v1/deploy/turn", Right: access.Deploy, Handler: handle(asked(n.cfg.Deployer.Turn)),
 		ID: "awaitTurn", Summary: "Queue behind the running deployment",
 		Details: "Repeat the request once a second until `waits_for` is absent. Then make a new plan, and send the `ticket` with it.",

@@ -65,13 +65,31 @@ func (n *sessions) maySessionRunAsRoot(r *http.Request, inst state.Instance) boo
 	return n.allowed.Now().Root && (!n.isCallerLimitedToSomeSystems(r) || rights.Of(inst.Spec).Root)
 }
 
+// instanceChooser selects the instance for a request. here is the id of this node.
+type instanceChooser func(s *state.State, here string, req api.ExecRequest) (state.Instance, error)
+
+// liveInstance is cluster.Client.LiveInstance for a session.
+func (n *sessions) liveInstance(ctx context.Context, req api.ExecRequest, choose instanceChooser) (state.Instance, error) {
+	return n.cluster.LiveInstance(ctx, req.System, req.Service, func(s *state.State) (state.Instance, error) { return choose(s, n.cluster.Self, req) })
+}
+
+// awaitFailover keeps a one-off command away from a node that has just died. The caller chooses the instance, and reports what is wrong with it.
+func (n *sessions) awaitFailover(ctx context.Context, req api.ExecRequest) {
+	_, _ = n.liveInstance(ctx, req, oneOffTemplateInstance)
+}
+
 // forwardSession forwards a session to the instance's node. A session that another node has forwarded is refused, to avoid loops.
 func (n *sessions) forwardSession(w http.ResponseWriter, r *http.Request, call sessionCall, inst state.Instance, body []byte) error {
 	if access.Node(r.Context()) != "" {
 		return n.notRunningError(inst)
 	}
 	caller := http.Header{originalCallerHeader: {access.Asker(r.Context(), "")}, limitedCallerHeader: {strconv.FormatBool(n.isCallerLimitedToSomeSystems(r))}}
-	return rpc.Proxy(call, w, r, n.cluster.All.ForSession(), inst.Node, body, caller)
+	ctx, done := n.contextWhileStateHolds(r.Context(), inst, func(s *state.State) bool { // a node that returns would end a replaced instance anyway
+		now, exists := s.Instances.Get(inst.Key)
+		return !s.Nodes.At(inst.Node).Down || exists && !now.Obsolete || s.OneOffs.Has(inst.Key)
+	})
+	defer done()
+	return rpc.Proxy(call, w, r.WithContext(ctx), n.cluster.All.ForSession(), inst.Node, body, caller)
 }
 
 func (n *sessions) notRunningError(inst state.Instance) error {

@@ -48,8 +48,17 @@ func (n *Server) postSignal(ctx context.Context, req api.SignalRequest) ([]api.S
 		}
 	}
 	sent, killed := []api.Signalled{}, []string{}
-	for _, r := range targets {
-		ran, err := rpc.On(ctx, callSignal, n.cluster.Up, r.Node, signalOrder{r.Key, signal, access.Asker(ctx, "")}, n.handleSignal)
+	send := func(r state.Instance) (bool, error) {
+		return rpc.On(ctx, callSignal, n.cluster.Up, r.Node, signalOrder{r.Key, signal, access.Asker(ctx, "")}, n.handleSignal)
+	}
+	for i, r := range targets {
+		ran, err := send(r)
+		if api.CodeOf(err) == api.CodeUnreachable && !s.OneOffs.Has(r.Key) {
+			if next, found := n.awaitReplacement(ctx, r, targets); found {
+				r, targets[i] = next, next
+				ran, err = send(r)
+			}
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -62,6 +71,20 @@ func (n *Server) postSignal(ctx context.Context, req api.SignalRequest) ([]api.S
 		}
 	}
 	return sent, n.awaitKilled(ctx, killed)
+}
+
+// awaitReplacement returns the instance that runs in place of r, if r's node has died. It is none of the others.
+func (n *Server) awaitReplacement(ctx context.Context, r state.Instance, others []state.Instance) (state.Instance, bool) {
+	isNew := func(x state.Instance) bool {
+		return isActive(x) && !slices.ContainsFunc(others, func(other state.Instance) bool { return other.Key == x.Key })
+	}
+	next, err := n.cluster.LiveInstance(ctx, r.System, r.Service, func(s *state.State) (state.Instance, error) {
+		if !s.Nodes.At(r.Node).Down {
+			return r, nil
+		}
+		return findInstance(s, n.cluster.Self, api.ExecRequest{System: r.System, Service: r.Service}, isNew)
+	})
+	return next, err == nil && next.Key != r.Key
 }
 
 // instancesToSignal returns the instances that may have a running program.

@@ -235,6 +235,8 @@ func drawKind(t *rapid.T, k kind) state.Command {
 		return draw[state.BeginTask](t)
 	case state.EndTask:
 		return draw[state.EndTask](t)
+	case state.RecordRequest:
+		return draw[state.RecordRequest](t)
 	case state.SetProject:
 		return draw[state.SetProject](t)
 	case state.SetMaintenance:
@@ -268,7 +270,7 @@ func TestKindsArePinned(t *testing.T) {
 		CreateAPIToken RevokeAPIToken SetIssuers RecordCertificate SetMaintenance SetReplicas MarkReplica ReportReplica Promote
 		ReportEntrance RecordArrival SetAddress RecordDNS ReportPrimary Depose Acquit Nominate EvictSnapshot WriteOffSnapshots
 		SettleLoss DismissLoss StartEmpty StopCopy StartCopy ReportComparison ReportCopySaved SetProject DiscardData ReportDiscarded ReportMount ReleaseMount
-		BeginOneOff EndOneOff SetPreview ErasePreview BeginTask EndTask`)
+		BeginOneOff EndOneOff SetPreview ErasePreview BeginTask EndTask RecordRequest`)
 	if len(kinds) != len(want) {
 		t.Fatalf("%d kinds, want %d", len(kinds), len(want))
 	}
@@ -283,7 +285,7 @@ func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
 		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens certificates replication
-		entrances arrivals addresses dns-records losses known-ports mounts one-offs previews data-records`)
+		entrances arrivals addresses dns-records losses known-ports mounts one-offs previews data-records command-ends tasks requests`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}

@@ -108,6 +108,7 @@ var kinds = []kind{
 	kindOf[state.ErasePreview](90),
 	kindOf[state.BeginTask](91),
 	kindOf[state.EndTask](92),
+	kindOf[state.RecordRequest](93),
 }
 
 func kindOf[C state.Command](number uint64) kind {

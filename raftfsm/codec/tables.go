@@ -58,6 +58,7 @@ var tables = []table{
 	tableOf(39, "data-records", func(s *state.State) *state.Table[state.DataRecord] { return &s.DataRecords }),
 	tableOf(40, "command-ends", func(s *state.State) *state.Table[state.CommandEnd] { return &s.CommandEnds }),
 	tableOf(41, "tasks", func(s *state.State) *state.Table[state.Task] { return &s.Tasks }),
+	tableOf(42, "requests", func(s *state.State) *state.Table[state.Requests] { return &s.Requests }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {
