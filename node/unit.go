@@ -17,6 +17,10 @@ const noStartLimit = `# Never give the agent up: what keeps it from starting may
 StartLimitIntervalSec=0
 `
 
+const noJournalLimit = `# The agent writes the lines of all services with the log driver journald. This turns the journal's limit off; systemd ignores 0.
+LogRateLimitIntervalSec=1us
+`
+
 // KillMode=process and Delegate=yes let the keeper and its services live on while the agent is restarted or upgraded;
 // DelegateSubgroup would move only the agent.
 const unitFormat = `[Unit]
@@ -40,8 +44,7 @@ Delegate=yes
 LimitNOFILE=1048576
 TasksMax=infinity
 OOMScoreAdjust=-500
-# The agent writes the lines of all services with the log driver journald, and limits each of them itself.
-LogRateLimitIntervalSec=0
+` + noJournalLimit + `
 
 [Install]
 WantedBy=multi-user.target
@@ -77,9 +80,23 @@ func WithoutStartLimit(installed string) string {
 	return "[Unit]\n" + noStartLimit + "\n" + installed
 }
 
+// WithoutJournalLimit returns the text of an installed unit with the setting that keeps the journal from dropping the lines of services.
+// A unit that sets a limit of its own is returned unchanged.
+func WithoutJournalLimit(installed string) string {
+	amended := ignoredJournalLimit.ReplaceAllLiteralString(installed, "")
+	header := serviceSection.FindStringIndex(amended)
+	if header == nil || ownJournalLimit.MatchString(amended) {
+		return installed
+	}
+	return amended[:header[1]] + noJournalLimit + amended[header[1]:]
+}
+
 var (
-	ownStartLimit = regexp.MustCompile(`(?m)^\s*StartLimit`)
-	unitSection   = regexp.MustCompile(`(?m)^\s*\[Unit\].*\n`)
+	ignoredJournalLimit = regexp.MustCompile(`(?m)^(# The agent writes the lines.*\n)?LogRateLimitIntervalSec=0\n`)
+	ownJournalLimit     = regexp.MustCompile(`(?m)^\s*LogRateLimit`)
+	serviceSection      = regexp.MustCompile(`(?m)^\s*\[Service\].*\n`)
+	ownStartLimit       = regexp.MustCompile(`(?m)^\s*StartLimit`)
+	unitSection         = regexp.MustCompile(`(?m)^\s*\[Unit\].*\n`)
 )
 
 // OutlastStartLimit delays the end of an agent that has failed under systemd. Unless a unit says otherwise, systemd gives

@@ -38,6 +38,19 @@ func TestWithoutStartLimit(t *testing.T) {
 	}
 }
 
+func TestWithoutJournalLimit(t *testing.T) {
+	const head, rest, own = "[Unit]\n[Service]\n", "Restart=always\n", "LogRateLimitBurst=5\n"
+	for installed, want := range map[string]string{
+		head + rest: head + noJournalLimit + rest,
+		head + rest + "# The agent writes the lines of all.\nLogRateLimitIntervalSec=0\n": head + noJournalLimit + rest,
+		head + own: head + own,
+	} {
+		if got := WithoutJournalLimit(installed); got != want || WithoutJournalLimit(got) != got {
+			t.Errorf("%q became %q", installed, got)
+		}
+	}
+}
+
 func TestFailingAgentOutlastsTheStartLimit(t *testing.T) {
 	for invocation, delayed := range map[string]bool{"": false, "0123": true} {
 		t.Setenv("INVOCATION_ID", invocation)

@@ -205,8 +205,8 @@ func (i *installer) startAgent(ctx context.Context) error {
 	return i.startUnitAndWait(ctx, "start")
 }
 
-// liftStartLimit amends a unit that no package manager updates, so that systemd never gives the agent up.
-func (i *installer) liftStartLimit(ctx context.Context) error {
+// liftUnitLimits amends a unit that no package manager updates, so that systemd never gives the agent up, and the journal drops no lines.
+func (i *installer) liftUnitLimits(ctx context.Context) error {
 	if info, err := os.Lstat(unitFile); err != nil || !info.Mode().IsRegular() { // a link leads to somebody else's file
 		return nil
 	}
@@ -214,7 +214,7 @@ func (i *installer) liftStartLimit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	amended := node.WithoutStartLimit(string(installed))
+	amended := node.WithoutJournalLimit(node.WithoutStartLimit(string(installed)))
 	if amended == string(installed) {
 		return nil
 	}
@@ -237,7 +237,7 @@ func (i *installer) restartAgent(ctx context.Context) error {
 
 // startUnitAndWait starts or restarts the systemd unit, and waits until its agent answers or exits.
 func (i *installer) startUnitAndWait(ctx context.Context, verb string) error {
-	if err := i.liftStartLimit(ctx); err != nil {
+	if err := i.liftUnitLimits(ctx); err != nil {
 		return err
 	}
 	_ = runCommand(ctx, "systemctl", "reset-failed", unitName) // ignore the error, which occurs if the unit has never run
