@@ -95,7 +95,7 @@ func (f *agentFlags) register(cmd *cobra.Command) {
 	flags.IntVar(&f.ingress.HTTP, "ingress-http-port", 0, "`PORT` on which ingresses serve HTTP (default 80, or 8080 if the agent may not bind port 80)")
 	flags.IntVar(&f.ingress.HTTPS, "ingress-https-port", 0, "TCP and UDP `PORT` on which ingresses serve HTTPS (default 443, or 8443 if the agent may not bind port 443)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "`FORMAT` of the log: text or json")
-	flags.IntVar(&f.serviceLog.Rate, "service-log-rate", 0, "maximum number of `LINES` per second that are logged from a service's stdout, and from its stderr (default 10000)")
+	flags.IntVar(&f.serviceLog.Rate, "service-log-rate", 0, "maximum number of `LINES` per second that are logged from a service's stdout, and from its stderr (default: no limit, or 10000 with --service-log-burst)")
 	flags.IntVar(&f.serviceLog.Burst, "service-log-burst", 0, "number of `LINES` that a service may write in a burst before --service-log-rate applies (default 200000)")
 	flags.StringVar(&f.serviceLog.Size, "service-log-size", "", "maximum `SIZE` of each service's log; the oldest lines are deleted (default 128MiB)")
 	flags.BoolVar(&f.stopServices, "stop-services", false, "stop all services when the agent stops")

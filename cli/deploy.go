@@ -46,6 +46,7 @@ type operation struct {
 	prepared        *client.Change // the deployment of a model, once readModel has run
 	asksOnlyIfItCan bool           // as in Docker, a script needs no --yes unless data would be lost
 	readAgain       func() error   // prepares req again; nil unless it takes something over from the current deployment
+	beforeSubmit    func()         // may be nil
 	accepted        bool           // the cluster has the change
 }
 
@@ -279,6 +280,9 @@ func (op *operation) execute(ctx context.Context) error {
 	}
 	if op.dryRun {
 		return op.showPlanOnly(ctx)
+	}
+	if op.beforeSubmit != nil {
+		op.beforeSubmit()
 	}
 	d, err := op.workflow().Submit(ctx, op.change(ctx))
 	if err != nil {

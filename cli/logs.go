@@ -71,7 +71,7 @@ func newLogsCommand(c *console) *cobra.Command {
 			c.colorOut, o.tailIsGiven = c.colorOut && !noColor, cmd.Flags().Changed("tail")
 			ctx, cancel := c.followUntil(cmd.Context(), &o.query.Follow, o.query.Until)
 			defer cancel()
-			if o.query.Follow {
+			if o.query.Gaps = o.query.Follow; o.query.Follow {
 				o.query.Until = time.Time{} // a node cannot do both
 			}
 			return c.showLogs(ctx, o, args)
@@ -236,7 +236,6 @@ func (c *console) showContainerLogs(ctx context.Context, o logsOptions, status a
 }
 
 func (c *console) eachLogLine(ctx context.Context, query api.LogQuery, show func(api.LogLine) error) error {
-	query.Gaps = query.Follow
 	for line, err := range c.connected.Logs(ctx, query) {
 		if err != nil {
 			return endOfStream(ctx, err)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -15,47 +16,17 @@ import (
 
 const containersPollPause = 500 * time.Millisecond
 
-// logPosition is the last line of a source that was shown. Lines may have the same time, so they are counted.
-type logPosition struct {
-	at    time.Time
-	count int
-	// isCut says that --tail may have left out earlier lines of that time.
-	isCut bool
-}
-
 // followLogs shows lines in the background. following ends if the stream breaks. end stops the stream, and shows the lines that were still on their way.
 func (c *console) followLogs(ctx context.Context, query api.LogQuery, show func(api.LogLine) error) (following context.Context, end func() error) {
-	began, shown := c.now(), map[logSource]logPosition{}
+	query.Cursor, query.Gaps = cmp.Or(query.Cursor, &api.LogCursor{}), true
 	following, cancel := context.WithCancelCause(ctx)
 	var background sync.WaitGroup
-	background.Go(func() {
-		cancel(c.eachLogLine(following, query, func(line api.LogLine) error {
-			last, isKnown := shown[sourceOf(line)]
-			if !line.At.Equal(last.at) {
-				last = logPosition{at: line.At, isCut: !isKnown && query.Tail > 0}
-			}
-			last.count++
-			shown[sourceOf(line)] = last
-			return show(line)
-		}))
-	})
+	background.Go(func() { cancel(c.eachLogLine(following, query, show)) })
 	return following, func() error {
 		cancel(nil)
 		background.Wait()
-		rest := query
-		rest.Follow, rest.Tail = false, -1
-		return c.eachLogLine(ctx, rest, func(line api.LogLine) error {
-			last, isKnown := shown[sourceOf(line)]
-			switch {
-			case line.At.Before(last.at), !isKnown && query.Tail == 0 && line.At.Before(began):
-				return nil
-			case line.At.Equal(last.at) && (last.isCut || last.count > 0):
-				last.count--
-				shown[sourceOf(line)] = last
-				return nil
-			}
-			return show(line)
-		})
+		query.Follow = false
+		return c.eachLogLine(ctx, query, show)
 	}
 }
 

@@ -107,12 +107,17 @@ func (u *upOperation) run(cmd *cobra.Command, args []string) (err error) {
 			return err
 		}
 	}
-	began := u.now()
+	var logEnds *api.LogCursor
+	if u.abort.isSet() {
+		u.beforeSubmit = func() {
+			logEnds = u.workflow().LogEnds(ctx, api.LogQuery{System: u.req.System, Brief: true, Containers: true})
+		}
+	}
 	if err := u.runDeploy(ctx, u.projectDir()); err != nil || u.dryRun {
 		return err
 	}
 	if u.abort.isSet() {
-		return u.followUntilExit(ctx, began)
+		return u.followUntilExit(ctx, logEnds)
 	}
 	if u.failOnExit {
 		return u.checkNoneFailed(ctx, u.req.Only)

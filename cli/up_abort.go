@@ -53,7 +53,7 @@ func (a *abortRule) check(cmd *cobra.Command, local compose.Names) error {
 }
 
 // followUntilExit shows the output of the deployed containers until one exits, stops the others, and returns the exit code as an error.
-func (u *upOperation) followUntilExit(ctx context.Context, began time.Time) error {
+func (u *upOperation) followUntilExit(ctx context.Context, logEnds *api.LogCursor) error {
 	status, err := u.client.Status(ctx, u.req.System, false)
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func (u *upOperation) followUntilExit(ctx context.Context, began time.Time) erro
 	}
 	// Others have waited for the jobs, so their end is no reason to stop.
 	awaited := slices.DeleteFunc(presentContainers(status, services), func(in api.Instance) bool { return in.Job && in.Service != from })
-	endOutput := u.followOutput(ctx, status, services, began)
+	endOutput := u.followOutput(ctx, status, services, logEnds)
 	code, err := u.awaitAbort(ctx, awaited)
 	if err == nil {
 		err = u.stopSilently(ctx, slices.DeleteFunc(slices.Clone(services), func(name string) bool { // as in Docker, dependencies keep running
@@ -113,9 +113,9 @@ func (u *upOperation) exitCodeOf(ctx context.Context, service string) (code int,
 	return code, err
 }
 
-// followOutput prints the containers' lines from since on, in the background. end stops that, and prints the lines that were still on their way.
-func (u *upOperation) followOutput(ctx context.Context, status api.Status, services []string, since time.Time) (end func() error) {
-	query := api.LogQuery{System: u.req.System, Service: strings.Join(services, ","), Since: since, Tail: -1, Brief: true, Containers: true, Follow: true}
+// followOutput prints the containers' lines after a cursor, in the background. end stops that, and prints the lines that were still on their way.
+func (u *upOperation) followOutput(ctx context.Context, status api.Status, services []string, after *api.LogCursor) (end func() error) {
+	query := api.LogQuery{System: u.req.System, Service: strings.Join(services, ","), Cursor: after, Tail: -1, Brief: true, Containers: true, Follow: true}
 	printer := u.newContainerLogPrinter(u.containersOf(status), logsOptions{query: query, timestamps: u.abort.timestamps, noPrefix: u.abort.noPrefix})
 	_, endLines := u.followLogs(ctx, query, func(line api.LogLine) error { // if the stream breaks, endLines shows the rest
 		if line.Stream == "keeper" {

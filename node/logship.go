@@ -3,8 +3,10 @@ package node
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/logging"
 	"github.com/isonomia-mesh/isonomia/model/plan/external"
@@ -23,8 +25,15 @@ type logShipping struct {
 }
 
 func (n *Node) newLogShipping() logShipping {
+	const keeperPatience = 2 * time.Second
 	shipper := logship.New(logship.Config{Dir: agent.LogDir(n.cfg.Dir, ""), Allowed: n.allowed.Now, Log: n.log,
 		IsOfCluster: func(ip netip.Addr) bool { return external.IsOfCluster(n.cluster.State(), ip) },
+		AskKeeper: func(path string, after logs.Position) logs.Held {
+			ctx, cancel := context.WithTimeout(context.Background(), keeperPatience)
+			defer cancel()
+			held, _ := n.keeper.HeldRecords(ctx, path, after) // a keeper that is dead, or not upgraded yet, holds none
+			return held
+		},
 		Warn: func(system, service, text string) {
 			n.emit(api.Event{Kind: "logs-unsent", System: system, Service: service, Message: text})
 		}})
@@ -52,16 +61,17 @@ func (l logShipping) orders(s *state.State) map[logship.Log]logship.Order {
 	for log := range l.shipper.Reports() {
 		systems[log.System] = true
 	}
-	for r := range s.InstancesAndReplicasOn(l.node) {
+	writers := slices.AppendSeq(slices.Collect(s.InstancesAndReplicasOn(l.node)), s.OpenOneOffs(l.node))
+	for _, r := range writers {
 		systems[r.System] = systems[r.System] || r.Spec.Launch.Logging.Driver.Sends()
 	}
 	orders := map[logship.Log]logship.Order{}
-	for r := range s.InstancesAndReplicasOn(l.node) {
+	for _, r := range writers {
 		if !systems[r.System] {
 			continue
 		}
 		log := logOf(s, r.InstanceSpec)
-		if !orders[log].Logging.Driver.Sends() || !r.Obsolete && r.Spec.Launch.Logging.Driver.Sends() {
+		if !orders[log].Logging.Driver.Sends() || !r.Obsolete && !s.OneOffs.Has(r.Key) && r.Spec.Launch.Logging.Driver.Sends() {
 			orders[log] = l.orderOf(s, r.InstanceSpec)
 		}
 	}
@@ -83,6 +93,11 @@ func logOf(s *state.State, r state.InstanceSpec) logship.Log {
 // Begin implements agent.LogShipping.
 func (l logShipping) Begin(s *state.State, r state.InstanceSpec) {
 	l.shipper.Begin(logOf(s, r), l.orderOf(s, r))
+}
+
+// BeginTemporary implements agent.LogShipping.
+func (l logShipping) BeginTemporary(s *state.State, r state.InstanceSpec) (path string, end func()) {
+	return l.shipper.BeginTemporary(r.System, l.orderOf(s, r))
 }
 
 // Reports implements agent.LogShipping.

@@ -4,6 +4,7 @@ package testcluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -112,7 +113,6 @@ func TestLogsOutlastAnAgentAndAReceiver_Long(t *testing.T) {
 			return countsFromOne(followed, "", least)
 		})
 	}
-	// The follower comes first, because a node that dies while it sends earlier lines ends the stream with an error.
 	deployed(t, n.DeployDir(writeModel(t, map[string]string{"s.hcl": idleModel + syslogCounterModel}, nil)))
 	awaitFollowed(100, "")
 	writer.KillAgent()
@@ -130,6 +130,16 @@ func TestLogsOutlastAnAgentAndAReceiver_Long(t *testing.T) {
 			}
 		}
 		return countsFromOne(lines[:min(len(lines), seen)], `[isonomia@32473 project="default" service="counter" node="n2"] `, seen)
+	})
+
+	deployed(t, cli(t, n, "run", "counter", "--", "/bin/echo", "from a one-off command"))
+	Await(t, "the command's output at rsyslog", smokeTimeout, func() error {
+		for l := range n.API().Logs(t.Context(), api.LogQuery{Service: "rsyslog", Tail: -1, Grep: "from a one-off command"}) {
+			if strings.Contains(l.Text, `service="counter"`) {
+				return nil
+			}
+		}
+		return errors.New("it has not arrived")
 	})
 
 	if r := setKey("bad", "--wait"); r.Code == 0 || !strings.Contains(r.Stderr, "counter fails with the new value") {

@@ -26,14 +26,14 @@ func TestABurstStaysWholeOnASlowerDisk(t *testing.T) {
 		l := newLogFile(logs.Path(dir, "a"))
 		defer l.close()
 		l.write = func(f *os.File, b []byte) (int, error) {
-			time.Sleep(10 * time.Millisecond) // virtual
+			time.Sleep(diskPatience / 4) // virtual
 			return f.Write(b)
 		}
 		o := newOutput(l)
 		for i := range lines {
 			o.line(time.Now(), 0, false, fmt.Appendf(nil, "%*d", width, i))
 		}
-		o.finish(time.Minute)
+		o.finish(time.Hour)
 		read := 0
 		for line, err := range logs.Read(t.Context(), dir, "a", 0) {
 			if err != nil || line.Text != fmt.Sprintf("%*d", width, read) {

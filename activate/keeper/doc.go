@@ -34,6 +34,7 @@
 //	{"op":"list","prefix":P}              -> {"list":[...]}     the starts whose ids begin with P
 //	{"op":"watch","id":I}                 -> {"list":[...]} ... the current status, then every change (I empty: all starts)
 //	{"op":"tail","id":I,"lines":N}        -> {"lines":[...]}    last output of this start
+//	{"op":"held","id":PATH,"after":N}     -> {"held":{...}}     records of the log at PATH that are in memory, because the disk is full
 //	{"op":"owner","pid":P}                -> {"id":I}           the start that P belongs to
 //	{"op":"forget","id":I}                -> {}                 drops the exit status
 //	{"op":"shutdown","grace_ns":N}        -> {}                 stops everything, then ends the keeper; "own_grace":true ignores N
@@ -61,9 +62,12 @@
 //
 // # Log files
 //
-// A log is NAME.log and NAME.log.1 to NAME.log.7, the newest first. Each line is one record, whose text is any bytes but a newline:
+// A log is NAME.log and NAME.log.1 to NAME.log.7, the newest first. Each line is a mark, or a record, whose text is any bytes but a newline:
 //
 //	2006-01-02T15:04:05.000Z o text    a line of stdout ('e': of stderr)
 //	2006-01-02T15:04:05.000Z o+ text   a piece of a longer line; the next record of this stream continues it
 //	2006-01-02T15:04:05.000Z k text    a message of the keeper: started, ended, dropped N lines
+//	@1887436800000000000               a mark: the position of the next record (logs.Position); fd2b74a5 and earlier wrote none
+//
+// NAME.log.8 has older records that a flood on the other stream would have pushed out (logs.Spare).
 package keeper

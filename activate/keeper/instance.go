@@ -297,7 +297,7 @@ func (in *instance) began() string { return fmt.Sprintf("started %s as pid %d", 
 func (in *instance) lastOutput(n int) []string {
 	in.out.log.sync(drainPatience)
 	var lines []string
-	for l, err := range logs.Tail(in.out.log.path, n+8) {
+	for l, err := range logs.Tail(in.out.log.path, n+8, 0) {
 		switch {
 		case err != nil:
 			return lines

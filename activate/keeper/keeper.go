@@ -110,7 +110,7 @@ func (k *keeper) reserve(spec Spec) (*instance, *logFile, error) {
 	}
 	k.starting[spec.ID] = make(chan struct{})
 	k.wake(spec.ID)
-	return nil, k.useLog(logs.Path(spec.LogDir, spec.LogName)), nil
+	return nil, k.useLog(spec), nil
 }
 
 // launched waits until id is not being launched. Called with mu held, which it releases while it waits.
@@ -148,25 +148,38 @@ func (k *keeper) settle(id string, in *instance, log *logFile) {
 	}
 }
 
-// useLog returns the log at path, shared with the other starts that write to it. Called with mu held.
-func (k *keeper) useLog(path string) *logFile {
+// useLog returns the log of a start, shared with the other starts that write to it. Called with mu held.
+func (k *keeper) useLog(spec Spec) *logFile {
+	path := logs.Path(spec.LogDir, spec.LogName)
 	l, ok := k.logs[path]
 	if !ok {
 		l = &sharedLog{logFile: newLogFile(path)}
 		l.allow(k.allowance)
+		l.onSettled = func() {
+			k.mu.Lock()
+			defer k.mu.Unlock()
+			k.closeUnusedLog(l)
+		}
 		k.logs[path] = l
 	}
 	l.users++
+	l.isSent.Store(spec.Launch.Logging.Driver.Sends())
 	return l.logFile
 }
 
-// dropLog releases a log; the last user closes it. Called with mu held.
+// dropLog releases a log. Called with mu held.
 func (k *keeper) dropLog(log *logFile) {
 	if l := k.logs[log.path]; l != nil && l.logFile == log {
-		if l.users--; l.users == 0 {
-			delete(k.logs, log.path)
-			go log.close()
-		}
+		l.users--
+		k.closeUnusedLog(l)
+	}
+}
+
+// closeUnusedLog closes a log that no start uses, unless it has records in memory. Called with mu held.
+func (k *keeper) closeUnusedLog(l *sharedLog) {
+	if l.users == 0 && k.logs[l.path] == l && !l.holdsRecords() {
+		delete(k.logs, l.path)
+		go l.close()
 	}
 }
 

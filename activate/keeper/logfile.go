@@ -2,11 +2,12 @@ package keeper
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,15 @@ const (
 	logFiles       = 8       // files kept, the current one included; the readers of every release look for as many
 	logBufferSize  = 1 << 20 // bytes of one stream waiting for the disk
 	reserveLogSize = 1 << 20 // bytes of all files, on a disk that has no more room for housekeeping
+	// The records that logs.Spare saves get this part of a log's size. They pass through memory, so they have a limit of their own too.
+	sparedPart    = 16
+	maxSparedSize = 8 << 20
+	// diskPatience is how long output waits for a writer that makes no progress. So a slow disk loses no line, and one that hangs stops no service.
+	diskPatience = 2 * time.Second
+	// diskRetryPause is how soon the records that the disk has refused are offered again.
+	diskRetryPause = time.Second
+	// heldAfterShortage is how long a driver has to read written records from memory. The rotation that deletes them also ends the shortage.
+	heldAfterShortage = time.Minute
 )
 
 // logFile is one rotated log. Appending never waits for the disk: a goroutine writes in the background, and ends when the buffer is empty.
@@ -32,41 +42,59 @@ type logFile struct {
 	write func(*os.File, []byte) (int, error)
 
 	allowance atomic.Pointer[logs.Allowance] // with its defaults
+	isSent    atomic.Bool                    // a log driver reads it
+	steps     atomic.Uint64                  // grows while the writer makes progress
+	stalledAt atomic.Uint64                  // steps plus 1, when the writer was last found to make none
+	onSettled func()                         // called when a writer ends, and nothing is held in memory; may be nil
 
-	mu      sync.Mutex // guards what follows
-	buf     []byte
-	held    map[byte]int  // bytes of each stream in buf: none takes the room of another
-	idle    chan struct{} // closed when the writer ends; nil when none runs
-	emptied chan struct{} // closed when the writer takes buf; nil when nobody waits for that
-	lost    uint64        // lines that the disk refused, not yet noted
-	lostAll uint64
+	mu       sync.Mutex // guards what follows
+	buf      []byte
+	buffered [256]int      // bytes of each stream in buf: none takes the room of another
+	idle     chan struct{} // closed when the writer ends; nil when none runs
+	emptied  chan struct{} // closed when the writer takes buf; nil when nobody waits for that
+	retry    *time.Timer
+	held     heldRecords
 
 	// Owned by the writer, one at a time.
-	f    *os.File
-	used int64
+	f        *os.File
+	used     int64
+	markedAt int64         // the offset of the last mark in f
+	onDisk   logs.Position // the end of f; zero if that is unknown
+	lead     int           // how many more bytes stdout has written to f than stderr
+	shortAt  time.Time     // when the disk was last found nearly full
+	text     []byte
 }
 
 func newLogFile(path string) *logFile {
-	l := &logFile{path: path, files: logFiles, room: logBufferSize, write: (*os.File).Write, held: map[byte]int{}}
+	l := &logFile{path: path, files: logFiles, room: logBufferSize, write: (*os.File).Write}
 	l.allow(logs.Allowance{})
 	return l
 }
 
 func (l *logFile) allow(a logs.Allowance) { l.allowance.Store(new(a.WithDefaults())) }
 
-// awaitRoom waits until the writer has taken what a stream has in the buffer, at most patience.
-func (l *logFile) awaitRoom(stream byte, patience time.Duration) {
+// awaitRoom waits until the writer has taken what a stream has in the buffer. It returns false if the disk hangs.
+func (l *logFile) awaitRoom(stream byte) bool {
+	steps := l.steps.Load()
+	if l.stalledAt.Load() == steps+1 {
+		return false
+	}
 	l.mu.Lock()
-	if l.held[stream] == 0 {
+	if l.buffered[stream] == 0 {
 		l.mu.Unlock()
-		return
+		return true
 	}
 	if l.emptied == nil {
 		l.emptied = make(chan struct{})
 	}
 	emptied := l.emptied
 	l.mu.Unlock()
-	wait.For(context.Background(), patience, emptied)
+	select {
+	case <-emptied:
+	case <-time.After(diskPatience):
+		l.stalledAt.Store(steps + 1) // without effect if the writer has taken a step meanwhile
+	}
+	return true
 }
 
 // append adds a record to what is to be written, or returns false if the disk is too far behind.
@@ -79,97 +107,127 @@ func (l *logFile) appendTo(room byte, now time.Time, stream byte, cut bool, text
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	before := len(l.buf)
-	if l.held[room]+len(text)+len(logs.TimeFormat)+5 > l.room {
+	if l.buffered[room]+len(text)+len(logs.TimeFormat)+5 > l.room {
 		return false
 	}
 	l.buf = logs.Append(l.buf, now, stream, cut, text)
-	l.held[room] += len(l.buf) - before
+	l.buffered[room] += len(l.buf) - before
+	l.startWriter()
+	return true
+}
+
+// startWriter is called with mu held.
+func (l *logFile) startWriter() {
 	if l.idle == nil {
 		l.idle = make(chan struct{})
 		go l.run(l.idle)
 	}
-	return true
 }
 
-// run writes until nothing is left to write.
+// run writes until nothing is left to write, or the disk refuses it.
 func (l *logFile) run(done chan struct{}) {
-	defer close(done)
-	var spare []byte
-	for {
+	if l.held.next == 0 {
+		end := logs.End(l.path)
 		l.mu.Lock()
-		if len(l.buf) == 0 {
-			l.buf, l.idle = nil, nil
-			l.mu.Unlock()
-			return
-		}
-		batch, lost := l.buf, l.lost
-		l.buf, l.lost = spare[:0], 0
-		clear(l.held)
+		l.held.after, l.held.next = end, logs.StartAfter(end)
+		l.mu.Unlock()
+	}
+	l.mu.Lock()
+	wasHolding := l.held.size > 0
+	for again := true; again; again = len(l.buf) > 0 {
+		l.held.add(l.buf)
+		l.buf, l.buffered = nil, [256]int{}
 		if l.emptied != nil {
 			close(l.emptied)
 			l.emptied = nil
 		}
 		l.mu.Unlock()
-		if lost > 0 && l.put(lostNote(lost)) == 0 {
-			lost = 0
-		}
-		refused := l.put(batch)
+		l.writeHeld()
 		l.mu.Lock()
-		l.lost += lost + refused
-		l.lostAll += refused
+	}
+	isHolding := l.held.size > 0
+	if isHolding || wasHolding {
+		l.closeFile() // the log may outlive its users, who would have closed it
+	}
+	if l.idle, l.text = nil, nil; isHolding && l.retry == nil {
+		l.retry = time.AfterFunc(diskRetryPause, func() {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.retry = nil
+			l.startWriter()
+		})
+	}
+	l.mu.Unlock()
+	if close(done); !isHolding && l.onSettled != nil {
+		l.onSettled()
+	}
+}
+
+// writeHeld writes the held records until the disk refuses one, and lets go of those that are no longer needed.
+func (l *logFile) writeHeld() {
+	for err := error(nil); ; l.steps.Add(1) {
+		size := l.allowance.Load().Size
+		if l.inReserve() {
+			size, l.shortAt = min(size, reserveLogSize), time.Now()
+		}
+		l.mu.Lock()
+		part, isNote := l.held.nextToWrite()
+		if len(part.records) == 0 || err != nil {
+			l.held.trim(l.isSent.Load() && time.Since(l.shortAt) < heldAfterShortage, errors.Is(err, os.ErrNotExist))
+			l.mu.Unlock()
+			return
+		}
 		l.mu.Unlock()
-		spare = batch
+		var n int
+		n, err = l.putPart(part, size)
+		l.mu.Lock()
+		l.held.wrote(n, isNote)
+		l.mu.Unlock()
 	}
 }
 
-func lostNote(n uint64) []byte {
-	return logs.Append(nil, time.Now(), 'k', false, "lost "+strconv.FormatUint(n, 10)+" lines: they could not be written to the log file")
-}
-
-// put writes whole records, rotating between them, and returns how many the disk refused.
-func (l *logFile) put(batch []byte) (refused uint64) {
-	for len(batch) > 0 {
-		n, err := l.putPart(batch)
-		if err != nil {
-			refused += uint64(bytes.Count(batch[:n], []byte("\n")))
-		}
-		batch = batch[n:]
-	}
-	return refused
-}
-
-// putPart writes as many records as fit the current file and returns how many bytes it has dealt with, written or not.
-func (l *logFile) putPart(batch []byte) (int, error) {
+// putPart writes as many records as fit the current file of a log of this size, and returns their length.
+func (l *logFile) putPart(part recordRun, size int64) (int, error) {
 	if err := l.open(); err != nil {
-		return len(batch), err
+		return 0, err
 	}
-	size := l.allowance.Load().Size
-	if l.inReserve() {
-		size = min(size, reserveLogSize)
+	l.text = l.text[:0]
+	if part.start != l.onDisk || l.used-l.markedAt >= logs.MarkEvery {
+		l.text = logs.AppendMark(l.text, part.start)
 	}
-	n := fitting(batch, size/int64(l.files)-l.used)
+	mark, spared := len(l.text), min(size/sparedPart, maxSparedSize)
+	n := fitting(part.records, (size-spared)/int64(l.files)-l.used-int64(mark))
 	if n == 0 && l.used > 0 {
-		if err := l.rotate(); err != nil {
-			return len(batch), err
+		return 0, l.rotate(spared)
+	}
+	l.text = append(l.text, part.records[:cmp.Or(n, bytes.IndexByte(part.records, '\n')+1)]...)
+	w, err := l.write(l.f, l.text)
+	if err != nil {
+		if w = fitting(l.text, int64(w)); w <= mark {
+			_ = l.f.Truncate(l.used) // no torn record: it is written again
+			return 0, err
 		}
-		return 0, nil
+		_ = l.f.Truncate(l.used + int64(w))
 	}
-	if n == 0 {
-		n = bytes.IndexByte(batch, '\n') + 1
+	if mark > 0 {
+		l.markedAt = l.used
 	}
-	w, err := l.write(l.f, batch[:n])
-	if err != nil && w > 0 {
-		_ = l.f.Truncate(l.used) // no torn record: the count says what is missing
-		w = 0
+	for record := range bytes.Lines(l.text[mark:w]) {
+		switch logs.StreamOf(record) {
+		case 'o':
+			l.lead += len(record)
+		case 'e':
+			l.lead -= len(record)
+		}
 	}
-	l.used += int64(w)
-	return n, err
+	l.used, l.onDisk = l.used+int64(w), part.start+logs.Position(w-mark)
+	return w - mark, err
 }
 
 // inReserve reports whether only the services' part of the disk is left. Smaller files then push out the older ones.
 func (l *logFile) inReserve() bool {
 	var fs unix.Statfs_t
-	return unix.Statfs(l.path, &fs) == nil && budget.Disk{Size: int64(fs.Blocks) * fs.Bsize, Free: int64(fs.Bavail) * fs.Bsize}.Left() < 0
+	return unix.Statfs(filepath.Dir(l.path), &fs) == nil && budget.Disk{Size: int64(fs.Blocks) * fs.Bsize, Free: int64(fs.Bavail) * fs.Bsize}.Left() < 0
 }
 
 // fitting returns the length of the longest run of whole records of b within limit bytes.
@@ -211,9 +269,14 @@ func (l *logFile) open() error {
 
 // rotate renames the files by one and leaves none open. Readers rely on it: once there is a new newest file, nothing
 // is written to the older ones.
-func (l *logFile) rotate() error {
-	l.f.Close()
-	l.f = nil
+func (l *logFile) rotate(spared int64) error {
+	l.closeFile()
+	flooding := byte('o')
+	if l.lead < 0 {
+		flooding = 'e'
+	}
+	l.lead = 0
+	_ = logs.Spare(l.path, flooding, spared, func() { l.steps.Add(1) }) // on a full disk, the new records come first
 	for i := l.files - 1; i >= 1; i-- {
 		err := os.Rename(logs.Rotated(l.path, i-1), logs.Rotated(l.path, i))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -241,14 +304,25 @@ func (l *logFile) close() {
 	l.sync(time.Second)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.idle == nil && l.f != nil {
-		l.f.Close()
-		l.f = nil
+	if l.idle == nil {
+		l.closeFile()
 	}
+}
+
+func (l *logFile) closeFile() {
+	l.f.Close() // a nil file gives an error
+	l.f, l.onDisk = nil, 0
+}
+
+// holdsRecords reports whether records are in memory that the disk has refused, or that a log driver has yet to read.
+func (l *logFile) holdsRecords() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.held.size > 0
 }
 
 func (l *logFile) lostLines() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.lostAll
+	return l.held.lostAll
 }

@@ -18,13 +18,29 @@ func TestALogLeavesTheReserveToTheServices(t *testing.T) {
 	dir := testkit.MountTmpfs(t, t.TempDir(), "size=32m")
 	l := newLogFile(logs.Path(dir, "a"))
 	defer l.close()
-	batch := bytes.Repeat(logs.Append(nil, time.Now(), 'o', false, bytes.Repeat([]byte("x"), 1000)), 64)
-	for written := 0; written < 3*size; written += len(batch) {
-		refused := l.put(batch)
+	l.isSent.Store(true)
+	driver := logs.NewCursor(l.path, 0)
+	defer driver.Close()
+	driver.AskKeeper = l.heldAfter
+	text, sent := bytes.Repeat([]byte("x"), 1000), 0
+	for written := 1; written <= 3*size/len(text); written++ {
+		if l.append(time.Now(), 'o', false, text); written%64 != 0 {
+			continue
+		}
+		l.sync(time.Minute)
 		var fs unix.Statfs_t
 		err := unix.Statfs(dir, &fs)
-		if free := int64(fs.Bavail) * fs.Bsize; err != nil || refused > 0 || free < budget.Reserve(size)-reserveLogSize {
-			t.Fatalf("after %d bytes, %d are free and %d lines were refused: %v", written, free, refused, err)
+		if free := int64(fs.Bavail) * fs.Bsize; err != nil || l.lostLines() > 0 || free < budget.Reserve(size)-reserveLogSize {
+			t.Fatalf("after %d lines, %d bytes are free and %d lines were lost: %v", written, free, l.lostLines(), err)
+		}
+		if written < 2*size/len(text) || written%(64*64) == 0 { // at last, the driver is further behind than the small files reach
+			testkit.Check(t, driver.Refresh())
+			for _, err := driver.Next(); err == nil; _, err = driver.Next() {
+				sent++
+			}
+			if sent != written {
+				t.Fatalf("the driver has %d of %d lines, and has missed %+v", sent, written, driver.TakeMissed())
+			}
 		}
 	}
 }

@@ -20,9 +20,6 @@ const (
 	dropNotes = time.Second // how soon a note about dropped lines is written when nothing else is
 	// lineWithin is how long the keeper waits for a newline before it writes a partial line.
 	lineWithin = time.Second
-	// A stream waits for the disk at most diskPatience in each diskPeriod: a burst stays whole, and a disk that hangs stops no service.
-	diskPatience = 2 * time.Second
-	diskPeriod   = 30 * time.Second
 )
 
 // readBuffers are shared: a service that says nothing holds none.
@@ -43,14 +40,10 @@ type output struct {
 	closing bool // the pipes are given up
 }
 
-// stream is stdout or stderr. Each has its own rate limit, so a flood on one drops no lines of the other.
+// stream is stdout or stderr. Each has its own buffer and rate limit, so a flood on one drops no lines of the other.
 type stream struct {
 	pending uint64 // dropped and not yet noted in the log
-
-	// Owned by the reader of its pipe.
-	bucket   bucket
-	period   time.Time     // when the current diskPeriod began
-	patience time.Duration // what is left in it
+	bucket  bucket // owned by the reader of its pipe
 }
 
 // streamNames are those of the streams, as in the log and for people.
@@ -173,8 +166,8 @@ func (o *output) line(now time.Time, i int, cut bool, text []byte) bool {
 	}
 	s, a := &o.streams[i], o.log.allowance.Load()
 	s.bucket.resize(float64(a.Rate), float64(a.Burst))
-	if s.bucket.take(now) {
-		for again := true; again; again = o.awaitDisk(i) {
+	if !a.LimitsRate() || s.bucket.take(now) {
+		for again := true; again; again = o.log.awaitRoom(streamNames[i].letter) {
 			if o.log.append(now, streamNames[i].letter, cut, text) {
 				return true
 			}
@@ -182,20 +175,6 @@ func (o *output) line(now time.Time, i int, cut bool, text []byte) bool {
 	}
 	o.skip(i, 1)
 	return false
-}
-
-// awaitDisk waits for room in the log, or returns false if stream i has waited enough of late.
-func (o *output) awaitDisk(i int) bool {
-	s, began := &o.streams[i], time.Now()
-	if began.Sub(s.period) >= diskPeriod {
-		s.period, s.patience = began, diskPatience
-	}
-	if s.patience <= 0 {
-		return false
-	}
-	o.log.awaitRoom(streamNames[i].letter, s.patience)
-	s.patience -= time.Since(began)
-	return true
 }
 
 // skip counts n lines that are not written.
@@ -223,9 +202,11 @@ func (o *output) flushNote(now time.Time, i int) bool {
 	if s.pending == 0 {
 		return true
 	}
-	a := o.log.allowance.Load()
-	text := fmt.Appendf(nil, "dropped %d lines of %s: more than %d a second after a burst of %d (isonomia agent --service-log-rate, --service-log-burst), or the disk is too slow",
-		s.pending, streamNames[i].name, a.Rate, a.Burst)
+	why := "the disk does not answer"
+	if a := o.log.allowance.Load(); a.LimitsRate() {
+		why = fmt.Sprintf("more than %d a second after a burst of %d (isonomia agent --service-log-rate, --service-log-burst), or %s", a.Rate, a.Burst, why)
+	}
+	text := fmt.Appendf(nil, "dropped %d lines of %s: %s", s.pending, streamNames[i].name, why)
 	if !o.log.appendTo(streamNames[i].letter, now, 'k', false, text) {
 		return false
 	}

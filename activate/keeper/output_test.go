@@ -20,6 +20,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestSplitterKeepsEveryByte(t *testing.T) {
@@ -157,7 +158,7 @@ func TestRotation(t *testing.T) {
 			t.Fatalf("record %d is %q, want %q", i, line.Text, want)
 		}
 	}
-	if len(lines) < 55 { // 3 files of 1000 bytes, 34 a record, the newest perhaps nearly empty
+	if len(lines) < 52 { // 3 files of 937 bytes, 20 a mark and 35 a record, the newest perhaps nearly empty
 		t.Errorf("only %d records left", len(lines))
 	}
 	for _, tail := range []int{1, 10, 29, 30, 31, 50, len(lines), n} {
@@ -206,20 +207,76 @@ func TestATornRecordIsPassedOver(t *testing.T) {
 	}
 }
 
-func TestFollowBeginsAfterATime(t *testing.T) {
+// TestPositionsIgnoreTheClock reads on from every kind of place in a log that an earlier release began, while the clock jumps.
+func TestPositionsIgnoreTheClock(t *testing.T) {
 	t.Parallel()
-	l := smallLog(t, 300_000, 3)
-	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	for i := range 25_000 {
-		l.append(at.Add(time.Duration(i)*time.Second), 'o', false, []byte("x"))
+	l := smallLog(t, 300_000, 8)
+	const old, all = 10_000, 30_000
+	at := func(i int) time.Time {
+		return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC).Add(time.Duration(i%7-i/1000) * time.Hour)
+	}
+	var unmarked [2][]byte
+	for i := range old {
+		unmarked[i*2/old] = logs.Append(unmarked[i*2/old], at(i), 'o', false, strconv.Itoa(i))
+	}
+	testkit.Check(t, errors.Join(os.WriteFile(logs.Rotated(l.path, 1), unmarked[0], 0o600), os.WriteFile(l.path, unmarked[1], 0o600)))
+	before := l.read(t, 0)
+	for i := old; i < all; i++ {
+		if l.append(at(i), 'o', false, []byte(strconv.Itoa(i))); i == 2*old { // the service restarts
+			l.sync(time.Minute)
+			l.close()
+			l = newLogFile(l.path)
+			defer l.close()
+		}
 	}
 	l.sync(time.Minute)
-	for _, after := range []time.Duration{-1, 0, 7777, 9999, 10_000, 19_000, 24_998} {
-		for got, err := range logs.Follow(t.Context(), l.path, at.Add(after*time.Second)) {
-			if err != nil || !got.Time.Equal(at.Add((after+1)*time.Second)) {
-				t.Errorf("after second %d: %v, %v", after, got, err)
+	lines := l.read(t, 0)
+	if len(lines) != all || !slices.Equal(lines[:old], before) || lines[all-1].End != logs.End(l.path) || !slices.Equal(l.read(t, 25_000), lines[5000:]) {
+		t.Fatalf("%d lines, or their positions differ", len(lines))
+	}
+	for _, i := range []int{0, 4999, 7777, old - 1, old, 15_000, 2 * old, 2*old + 1, all - 2} {
+		for got, err := range logs.Follow(t.Context(), l.path, lines[i].End) {
+			if err != nil || got != lines[i+1] || got.Text != strconv.Itoa(i+1) {
+				t.Errorf("after line %d: %v, %v", i, got, err)
 			}
 			break
+		}
+	}
+}
+
+func TestAFloodDoesNotRotateTheOtherStreamAway(t *testing.T) {
+	t.Parallel()
+	for _, streams := range [][2]byte{{'o', 'e'}, {'e', 'o'}} {
+		l := smallLog(t, 128<<10, 8)
+		slow := logs.NewCursor(l.path, 0)
+		defer slow.Close()
+		const rounds, flood = 40, 2000
+		for i := range rounds {
+			l.append(time.Now(), streams[1], false, []byte(strconv.Itoa(i)))
+			for range flood {
+				l.append(time.Now(), streams[0], false, []byte("a line of a flood"))
+			}
+			l.sync(time.Minute)
+			testkit.Check(t, slow.Refresh())
+		}
+		rare, read := 0, uint64(0)
+		for line, err := slow.Next(); err == nil; line, err = slow.Next() {
+			if read++; line.Stream == streams[1] && line.Text == strconv.Itoa(rare) {
+				rare++
+			}
+		}
+		if missed := slow.TakeMissed(); rare != rounds || missed.Lines == 0 || missed != (logs.Missed{Lines: rounds*(flood+1) - read}) {
+			t.Errorf("%d of %d lines of %c are kept; %d lines are read, and %+v missed", rare, rounds, streams[1], read, missed)
+		}
+		names, _ := filepath.Glob(l.path + "*")
+		size := int64(0)
+		for _, name := range names {
+			fi, err := os.Stat(name)
+			testkit.Check(t, err)
+			size += fi.Size()
+		}
+		if size > 1<<20 {
+			t.Errorf("the log has %d bytes", size)
 		}
 	}
 }
@@ -234,7 +291,7 @@ func TestFollow(t *testing.T) {
 	got := make(chan string, n)
 	go func() {
 		defer close(got)
-		for line, err := range logs.Follow(ctx, l.path, time.Time{}) {
+		for line, err := range logs.Follow(ctx, l.path, 0) {
 			if err != nil {
 				got <- err.Error()
 				return
@@ -259,8 +316,8 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// Lines that a slow disk cannot take are dropped and counted, and memory stays bounded.
-func TestSlowDiskDropsAndCounts(t *testing.T) {
+// Lines that a hanging disk cannot take are dropped and counted, and memory stays bounded.
+func TestHangingDiskDropsAndCounts(t *testing.T) {
 	t.Parallel()
 	l := smallLog(t, 1<<30, 3)
 	hold := make(chan struct{})
@@ -302,25 +359,51 @@ func counts(t testing.TB, l *logFile) (written int, noted uint64) {
 	return written, noted
 }
 
-func TestFullDiskIsCountedAndRecovered(t *testing.T) {
-	t.Parallel()
-	l := smallLog(t, 1<<20, 3)
-	var full atomic.Bool
-	l.write = func(f *os.File, b []byte) (int, error) {
-		if full.Load() {
-			n, _ := f.Write(b[:len(b)/2])
-			return n, unix.ENOSPC
-		}
-		return f.Write(b)
-	}
-	for i := range 30 {
-		full.Store(i >= 10 && i < 20)
-		l.append(time.Now(), 'o', false, []byte(strconv.Itoa(i)))
-		l.sync(time.Minute)
-	}
-	written, noted := counts(t, l)
-	if written != 20 || noted != 10 || l.lostLines() != 10 {
-		t.Fatalf("written %d, noted %d, lost %d", written, noted, l.lostLines())
+// TestFullDisk: a driver gets every line while the disk is full. The log gets the newest ones later, and a note for the others.
+func TestFullDisk(t *testing.T) {
+	for _, refused := range []int{10, 3 * maxHeldBytes / 2 >> 10} {
+		synctest.Test(t, func(t *testing.T) {
+			l := smallLog(t, 1<<30, 3)
+			var full atomic.Bool
+			l.write = func(f *os.File, b []byte) (int, error) {
+				if full.Load() {
+					n, _ := f.Write(b[:min(len(b)/2, 500)])
+					return n, unix.ENOSPC
+				}
+				return f.Write(b)
+			}
+			driver := logs.NewCursor(l.path, 0)
+			defer driver.Close()
+			driver.AskKeeper = l.heldAfter
+			all, got := refused+20, 0
+			text := func(i int) string { return fmt.Sprintf("%1024d", i) }
+			for i := range all {
+				if i == 10 || i == all-10 {
+					l.sync(time.Minute)
+					full.Store(i == 10)
+				}
+				l.append(time.Now(), 'o', false, []byte(text(i)))
+				if i%900 != 899 && i != all-11 && i != all-1 {
+					continue
+				}
+				l.sync(time.Minute)
+				time.Sleep(2 * time.Second) // virtual
+				synctest.Wait()
+				testkit.Check(t, driver.Refresh())
+				for line, err := driver.Next(); err == nil; line, err = driver.Next() {
+					if got++; line.Text != text(got-1) {
+						t.Fatalf("line %d is %q", got, strings.TrimSpace(line.Text))
+					}
+				}
+				if missed := driver.TakeMissed(); got != i+1 || missed != (logs.Missed{}) {
+					t.Fatalf("the driver has %d of %d lines, and has missed %+v", got, i+1, missed)
+				}
+			}
+			written, noted := counts(t, l)
+			if written+int(noted) != all || noted != l.lostLines() || (noted == 0) != (refused == 10) || l.holdsRecords() {
+				t.Fatalf("of %d lines, %d are written, %d noted and %d lost", all, written, noted, l.lostLines())
+			}
+		})
 	}
 }
 

@@ -201,6 +201,8 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 		return send(c, reply{Status: &st})
 	case opList:
 		return sendList(c, s.k.list(req.Prefix), false)
+	case opHeld:
+		return send(c, reply{Held: s.k.heldRecords(req.ID, req.After)})
 	case opStop, opTail, opPause, opMemory:
 		return s.answerOne(c, req)
 	case opSetAddress, opDropAddress, opAddresses, opConnections, opUsage:

@@ -34,9 +34,10 @@ import (
 
 const (
 	willVersion     = 1
-	willName        = "ISONOMIA_WILL"  // names the descriptor, in the environment
-	calmPatience    = 5 * time.Second  // for such a moment
-	programPatience = 10 * time.Second // for the program to say that it understands the will
+	willName        = "ISONOMIA_WILL"       // names the descriptor, in the environment
+	calmPatience    = 5 * time.Second       // for such a moment
+	logPatience     = 50 * time.Millisecond // for a log's writer, which is never idle during a flood unless the reading pauses
+	programPatience = 10 * time.Second      // for the program to say that it understands the will
 )
 
 // ErrBusy says that there was no moment in which the keeper could be replaced.
@@ -189,8 +190,9 @@ func (k *keeper) unsettled() string {
 		}
 	}
 	for _, l := range k.logs {
+		l.sync(logPatience)
 		l.mu.Lock()
-		writes := l.idle != nil
+		writes := l.idle != nil || len(l.held.unwritten) > 0
 		l.mu.Unlock()
 		if writes {
 			return "the output of a service is being written to its log"
@@ -409,9 +411,8 @@ func (k *keeper) adopt(b bequest) error {
 		notices: notices{any: st.Notified, ready: st.Ready, text: st.Text, reloading: st.Reloading, hung: st.Hung, until: st.Until, main: b.Main,
 			delegate: st.Delegate, terms: b.Terms},
 		final: b.Dropped, stops: make(chan time.Duration, 1), said: make(chan struct{}, 1), gone: make(chan struct{})}
-	path := logs.Path(b.Spec.LogDir, b.Spec.LogName)
 	if st.State == Exited {
-		in.out = newOutput(newLogFile(path))
+		in.out = newOutput(newLogFile(logs.Path(b.Spec.LogDir, b.Spec.LogName)))
 		close(in.gone)
 		k.mu.Lock()
 		defer k.mu.Unlock()
@@ -419,7 +420,7 @@ func (k *keeper) adopt(b bequest) error {
 		return nil
 	}
 	k.mu.Lock()
-	in.out = newOutput(k.useLog(path))
+	in.out = newOutput(k.useLog(b.Spec))
 	k.instances[b.Spec.ID] = in
 	k.mu.Unlock()
 	in.out.dropped, in.out.discards = b.Dropped, b.Spec.discardsOutput()

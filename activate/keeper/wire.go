@@ -18,6 +18,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/activate/net/address"
 	"github.com/isonomia-mesh/isonomia/activate/net/floating"
 	"github.com/isonomia-mesh/isonomia/model/rights"
@@ -47,6 +48,7 @@ const (
 	opList     = "list"
 	opWatch    = "watch"
 	opTail     = "tail"
+	opHeld     = "held"
 	opOwner    = "owner"
 	opForget   = "forget"
 	opShutdown = "shutdown"
@@ -296,6 +298,8 @@ type request struct {
 	Lines int           `json:"lines,omitempty"`
 	PID   int           `json:"pid,omitempty"`
 	Lease *Lease        `json:"lease,omitempty"`
+	// After is the position of held, whose ID is the path of a log.
+	After logs.Position `json:"after,omitempty"`
 	// Extensions are those of extend.
 	Extensions Extensions `json:"extensions,omitempty"`
 	// OwnGrace has a shutdown give each start the grace time of its spec, instead of Grace.
@@ -332,6 +336,7 @@ type reply struct {
 	List    []Status   `json:"list,omitempty"`
 	Lines   []string   `json:"lines,omitempty"`
 	More    bool       `json:"more,omitempty"`
+	Held    logs.Held  `json:"held,omitzero"`
 	// Connections is how many a start has open.
 	Connections int             `json:"connections,omitempty"`
 	Addresses   []AddressStatus `json:"addresses,omitempty"`
@@ -433,7 +438,7 @@ func parseRequest(body []byte) (request, error) {
 	}
 	switch r.Op {
 	case opHello, opList, opWatch, opShutdown, opAddresses, opCallers, opMeasure, opKills, opRedirects, opSetProxy, opProxy, opSetFloating:
-	case opStop, opForget, opTail, opConnections, opPause, opMemory, opEnvironment, opSetNetwork:
+	case opStop, opForget, opTail, opHeld, opConnections, opPause, opMemory, opEnvironment, opSetNetwork:
 		if r.ID == "" {
 			return request{}, fmt.Errorf("%w: %s without an id", ErrBadRequest, r.Op)
 		}

@@ -37,7 +37,7 @@ func (g *Garbage) findAbandonedLogs(ctx context.Context, s *state.State, system 
 		name, isLog := logs.NameOfFile(e.Name())
 		name, _, _ = strings.Cut(name, "@") // see activate.Instance.LogName
 		f := logFile{path: filepath.Join(dir, e.Name()), System: system}
-		if f.Service, f.Index = activate.SplitReplicaLogName(name); !isLog || e.IsDir() || !f.IsAbandoned(s, g.cfg.Node) {
+		if f.Service, f.Index = activate.SplitReplicaLogName(name); !isLog || e.IsDir() || logs.IsTemporary(name) || !f.IsAbandoned(s, g.cfg.Node) {
 			continue
 		}
 		n := slices.IndexFunc(all, func(l abandonedLogs) bool { return l.Service == f.Service })

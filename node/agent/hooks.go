@@ -52,6 +52,7 @@ func (a *Agent) startHooks() []hook {
 		{"check state directory", a.instances.checkStateDir},
 		{"read secrets", a.instances.readSecrets},
 		{"check rights", a.instances.checkRights},
+		{"record where its log begins", a.instances.recordLogStart},
 		{"begin to send its log", a.instances.beginLogShipping},
 		{"unpack image", a.instances.unpackImage},
 		{"create host paths", a.instances.createHostPaths},

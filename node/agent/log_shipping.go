@@ -2,8 +2,10 @@ package agent
 
 import (
 	"context"
+	"os"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/monitor/logship"
@@ -13,6 +15,8 @@ import (
 type LogShipping interface {
 	// Begin marks the place in the instance's log from which lines are sent. It does not wait for the receiver.
 	Begin(s *state.State, r state.InstanceSpec)
+	// BeginTemporary returns the path of a new log whose lines go to the receiver of the instance. It is deleted after end.
+	BeginTemporary(s *state.State, r state.InstanceSpec) (path string, end func())
 	Reports() map[logship.Log]logship.Report
 }
 
@@ -41,6 +45,20 @@ func (i *instances) beginLogShipping(_ context.Context, s *state.State, r state.
 		i.cfg.LogShipping.Begin(s, r.InstanceSpec)
 	}
 	return nil
+}
+
+// PipeToLogDriver returns pipes for stdout and stderr that lead to the log driver of an instance, but not to its log. They are nil if it has no driver.
+func (a *Agent) PipeToLogDriver(r state.InstanceSpec) (pipes [2]*os.File, done func(), err error) {
+	if a.cfg.LogShipping == nil || !r.Spec.Launch.Logging.Driver.Sends() {
+		return pipes, func() {}, nil
+	}
+	path, end := a.cfg.LogShipping.BeginTemporary(a.cfg.Replica.State(), r)
+	pipes, written, err := keeper.PipeToLog(a.cfg.Dir, path)
+	if err != nil {
+		end()
+		return pipes, nil, err
+	}
+	return pipes, func() { written(); end() }, nil
 }
 
 func (a *Agent) observeLogShipping(s *state.State, all map[string]Observation) {

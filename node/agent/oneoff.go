@@ -76,7 +76,7 @@ func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string
 	disk.ReleaseSpareForContainer(a.cfg.Dir) // the command may be the only way to delete what fills the disk
 	checks := []hook{{"await mirror", i.awaitMirror}, {"check state directory", i.checkStateDir}, {"check disks", i.checkDisksOfHostPaths}, {"read secrets", i.readSecrets}, {"check rights", i.checkRights}, {"fetch packages", i.fetchPackages},
 		{"create host paths", i.createHostPaths}, {"await the owner of its network", a.awaitSharedNetworkContainer}, {"bring the project's edits", a.prepareMountsOf}, {"await routes", a.awaitRoutesOf},
-		{"create its data", a.createFirstData}}
+		{"create its data", a.createFirstData}, {"begin to send its log", i.beginLogShipping}}
 	if err := a.runHooks(ctx, checks, s, r); err != nil {
 		return 0, err
 	}

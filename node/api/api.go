@@ -678,6 +678,8 @@ type LogLine struct {
 	// Gap is "begins" when the lines of Node stop arriving, and "ends" before those that it has written meanwhile. Such a line has no text,
 	// and is sent only on request.
 	Gap string `json:"gap,omitempty"`
+	// Position is the place after the line in the log of this node, service and index. Unlike At, it does not depend on the clock.
+	Position uint64 `json:"position,omitempty,string"`
 }
 
 // Event is one line of GET /v1/events?tail=N&follow=1. Each node keeps a ring of its events; the answer merges them.

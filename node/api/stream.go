@@ -50,6 +50,8 @@ type LogQuery struct {
 	// Containers shows a Compose project as Docker does. Tail counts for each container, and the lines of replaced containers are left out.
 	// So are the keeper's lines about starts, and unless they arrive while following, those about ends.
 	Containers bool
+	// Cursor, unless nil, is moved past the answer. Of the logs that it knows, the answer has all later lines, whatever Tail and Since say.
+	Cursor *LogCursor
 }
 
 // The values of LogLine.Gap.
@@ -57,25 +59,6 @@ const (
 	GapBegins = "begins"
 	GapEnds   = "ends"
 )
-
-// LogPosition is a place in one stream of a log: a time, and how many lines with exactly that time have been seen.
-type LogPosition struct {
-	At    time.Time
-	Lines int
-}
-
-// Next returns the position after one more line.
-func (p LogPosition) Next(at time.Time) LogPosition {
-	if p.At.Equal(at) {
-		return LogPosition{at, p.Lines + 1}
-	}
-	return LogPosition{at, 1}
-}
-
-// IsAfter compares two positions in the same stream.
-func (p LogPosition) IsAfter(other LogPosition) bool {
-	return cmp.Or(p.At.Compare(other.At), p.Lines-other.Lines) > 0
-}
 
 // MaxGrep bounds LogQuery.Grep, in bytes.
 const MaxGrep = 512
@@ -139,9 +122,21 @@ func (c *Client) Watch(ctx context.Context, system string, intent uint64) iter.S
 
 // Logs streams log lines; with Follow until ctx ends.
 func (c *Client) Logs(ctx context.Context, query LogQuery) iter.Seq2[LogLine, error] {
-	q := encodeQuery(url.Values{"tail": {tailText(query.Tail)}}, map[string]any{"system": query.System, "service": query.Service, "node": query.Node,
-		"grep": query.Grep, "follow": query.Follow, "brief": query.Brief, "containers": query.Containers, "gaps": query.Gaps, "since": query.Since, "until": query.Until})
-	return stream(ctx, c, http.MethodGet, "/v1/logs?"+q, nil, unless[LogLine](query.Follow), query.Unanswered)
+	return func(yield func(LogLine, error) bool) {
+		params, isNew := url.Values{"tail": {tailText(query.Tail)}}, func(LogLine) bool { return true }
+		if query.Cursor != nil {
+			query.Cursor.AddTo(params)
+			pass := query.Cursor.Track()
+			isNew = func(l LogLine) bool { return pass(l) && !l.IsMark() }
+		}
+		q := encodeQuery(params, map[string]any{"system": query.System, "service": query.Service, "node": query.Node,
+			"grep": query.Grep, "follow": query.Follow, "brief": query.Brief, "containers": query.Containers, "gaps": query.Gaps, "since": query.Since, "until": query.Until})
+		for l, err := range stream(ctx, c, http.MethodGet, "/v1/logs?"+q, nil, unless[LogLine](query.Follow), query.Unanswered) {
+			if (err != nil || isNew(l)) && !yield(l, err) {
+				return
+			}
+		}
+	}
 }
 
 // Events streams what nodes noticed; with Follow until ctx ends.

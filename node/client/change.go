@@ -123,7 +123,7 @@ type Deployment struct {
 	deletes          *api.Deletion // the data that an undeploy deletes
 	proposal         string
 	importsHostPaths bool
-	output           logCursor // how much of a job's output has been passed on
+	output           *api.LogCursor // how much of a job's output has been passed on
 }
 
 // Plan returns what a change would do.
@@ -280,7 +280,7 @@ func (c *Client) planAndSend(ctx context.Context, plans *planApprover, d *Deploy
 		return plans.place.reportUnchanged(ctx, ch.stampedRequest(), d.Plan)
 	}
 	if d.Kind == api.KindRun && len(ch.Request.Services) > 0 {
-		d.output.since = c.jobLogEndTime(ctx, cmp.Or(ch.Request.System, api.DefaultSystem), ch.Request.Services[0])
+		d.output = c.LogEnds(ctx, api.LogQuery{System: ch.Request.System, Service: ch.Request.Services[0]})
 	}
 	d.proposal = newProposalID()
 	req := api.DeployRequest{PlanRequest: ch.stampedRequest(), Proposal: d.proposal, Base: d.Plan.Base, Digest: d.Plan.Digest, Why: ch.Why,

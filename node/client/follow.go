@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"iter"
 	"maps"
 	"time"
@@ -11,36 +10,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// logResumeOverlap is how far before its newest line an interrupted log stream is read again. Lines from other nodes may arrive that late, or those
+// eventResumeOverlap is how far before its newest event an interrupted stream is read again. Events from other nodes may arrive that late, or those
 // nodes' clocks may be behind.
-const logResumeOverlap = 2 * time.Minute
+const eventResumeOverlap = 2 * time.Minute
 
 // Logs is like API.Logs. A followed log continues when the node's agent is back, and with a login, through another manager.
 func (c *Client) Logs(ctx context.Context, query api.LogQuery) iter.Seq2[api.LogLine, error] {
 	if !query.Follow {
 		return c.API.Logs(ctx, query)
 	}
-	missingSince := map[string]time.Time{}
-	resume := func(since time.Time) (iter.Seq2[api.LogLine, error], time.Time) {
-		for _, at := range missingSince { // the lines of such a node are older than the newest of the others
-			if at = at.Add(-logResumeOverlap); at.Before(since) {
-				since = at
-			}
-		}
-		query.Tail, query.Since = -1, since
-		return c.API.Logs(ctx, query), since
+	query.Cursor = cmp.Or(query.Cursor, &api.LogCursor{})
+	return repeatWhenBroken(ctx, c, c.API.Logs(ctx, query))
+}
+
+// LogEnds returns a cursor at the present ends of the logs of a query. If they cannot be read, it is at their beginnings.
+func (c *Client) LogEnds(ctx context.Context, query api.LogQuery) *api.LogCursor {
+	query.Tail, query.Cursor = 1, &api.LogCursor{} // a node that is not upgraded yet tells its end only by its last line
+	for range c.API.Logs(ctx, query) {             //nolint:revive // reading moves the cursor
 	}
-	return followStream(ctx, c, c.API.Logs(ctx, query), resume, func(l api.LogLine) (string, time.Time) {
-		switch l.Gap {
-		case "":
-			return fmt.Sprint(l.Node, " ", l.Service, " ", l.Index, " ", l.Stream), l.At
-		case api.GapBegins:
-			missingSince[l.Node] = cmp.Or(missingSince[l.Node], l.At)
-		default:
-			delete(missingSince, l.Node)
-		}
-		return "", time.Time{}
-	})
+	return query.Cursor
 }
 
 // Events is like API.Events. With a login, a followed stream continues through another manager if the current one fails.
@@ -49,9 +37,9 @@ func (c *Client) Events(ctx context.Context, query api.EventQuery) iter.Seq2[api
 	if !query.Follow || c.Login() == nil {
 		return first
 	}
-	return followStream(ctx, c, first, func(since time.Time) (iter.Seq2[api.Event, error], time.Time) {
+	return followStream(ctx, c, first, func() iter.Seq2[api.Event, error] {
 		query.Tail = -1
-		return c.API.Events(ctx, query), since
+		return c.API.Events(ctx, query)
 	}, func(e api.Event) (string, time.Time) { return e.Node, e.At })
 }
 
@@ -74,46 +62,20 @@ func (c *Client) reconnect(ctx context.Context) bool {
 	return false
 }
 
-// followStream yields the items of a stream. If the stream breaks, it resumes with an overlapping stream, and skips the items that it has already
-// yielded. The items from each source must be ordered by time. An item without a time is always yielded. resume may begin earlier than it is asked to.
-func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, error], resume func(since time.Time) (_ iter.Seq2[T, error], from time.Time),
-	origin func(T) (source string, at time.Time)) iter.Seq2[T, error] {
+// repeatWhenBroken yields the items of a stream, and ranges over it again after each lost connection.
+func repeatWhenBroken[T any](ctx context.Context, c *Client, items iter.Seq2[T, error]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
 		if _, err := c.API.Version(ctx); err != nil { // fail at once if the cluster was never reachable
 			yield(none, err)
 			return
 		}
-		shown, since := map[string]api.LogPosition{}, time.Now()
-		var floor time.Time // the start time of the current stream; zero for the first
-		oldest := since     // older items were not asked for
-		for again := c.newBackoff(nodeReconnectTimeout); ; items, floor = resume(since) {
+		for again := c.newBackoff(nodeReconnectTimeout); ; c.showNote("The connection was lost, and has been restored.") {
 			var broken error
-			before, read, opened := maps.Clone(shown), map[string]api.LogPosition{}, time.Now()
+			opened := time.Now()
 			for item, err := range items {
 				if broken = err; err != nil {
 					break
-				}
-				source, at := origin(item)
-				if at.IsZero() {
-					if !yield(item, nil) {
-						return
-					}
-					continue
-				}
-				place := read[source].Next(at)
-				if read[source] = place; at.Before(floor) || !floor.IsZero() && at.Before(oldest) || !place.IsAfter(before[source]) {
-					continue
-				}
-				if len(shown) == 0 {
-					if since = at; at.Before(oldest) {
-						oldest = at
-					}
-				} else if at.Sub(since) > logResumeOverlap {
-					since = at.Add(-logResumeOverlap)
-				}
-				if place.IsAfter(shown[source]) {
-					shown[source] = place
 				}
 				if !yield(item, nil) {
 					return
@@ -126,7 +88,60 @@ func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, erro
 				yield(none, cmp.Or(ctx.Err(), broken))
 				return
 			}
-			c.showNote("The connection was lost, and has been restored.")
 		}
 	}
+}
+
+// eventPosition is a place among the events of one node: a time, and how many events with exactly that time have been seen.
+type eventPosition struct {
+	at    time.Time
+	count int
+}
+
+func (p eventPosition) next(at time.Time) eventPosition {
+	if p.at.Equal(at) {
+		return eventPosition{at, p.count + 1}
+	}
+	return eventPosition{at, 1}
+}
+
+func (p eventPosition) isAfter(other eventPosition) bool {
+	return cmp.Or(p.at.Compare(other.at), p.count-other.count) > 0
+}
+
+// followStream yields the items of a stream. If the stream breaks, it resumes with an overlapping stream, and skips the items that it has already
+// yielded. The items from each source must be ordered by time.
+func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, error], resume func() iter.Seq2[T, error],
+	origin func(T) (source string, at time.Time)) iter.Seq2[T, error] {
+	shown, since := map[string]eventPosition{}, time.Now()
+	var floor time.Time // the start time of the current stream; zero for the first
+	oldest := since     // older items were not asked for
+	return repeatWhenBroken(ctx, c, func(yield func(T, error) bool) {
+		defer func() { items, floor = resume(), since }()
+		before, read := maps.Clone(shown), map[string]eventPosition{}
+		for item, err := range items {
+			if err != nil {
+				yield(item, err)
+				return
+			}
+			source, at := origin(item)
+			place := read[source].next(at)
+			if read[source] = place; at.Before(floor) || !floor.IsZero() && at.Before(oldest) || !place.isAfter(before[source]) {
+				continue
+			}
+			if len(shown) == 0 {
+				if since = at; at.Before(oldest) {
+					oldest = at
+				}
+			} else if at.Sub(since) > eventResumeOverlap {
+				since = at.Add(-eventResumeOverlap)
+			}
+			if place.isAfter(shown[source]) {
+				shown[source] = place
+			}
+			if !yield(item, nil) {
+				return
+			}
+		}
+	})
 }

@@ -28,8 +28,8 @@ func TestFollowRepeatsAndLosesNothing(t *testing.T) {
 		}
 	}
 	c := &Client{API: api.NewClientWithTransport("", livingNode{})}
-	resume := func(since time.Time) (iter.Seq2[string, error], time.Time) {
-		return stream("a1 c1 a2 b3 b4 c4 a5 a5+ a6", api.CodeDenied), since
+	resume := func() iter.Seq2[string, error] {
+		return stream("a1 c1 a2 b3 b4 c4 a5 a5+ a6", api.CodeDenied)
 	}
 	origin := func(item string) (string, time.Time) { return item[:1], time.Unix(int64(item[1]), 0) }
 	var got []string

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -51,41 +52,14 @@ func jobRunOutcome(status api.Status, job string, generation uint64) (string, er
 		Err: api.Error{Code: api.CodeFailed, Where: job, Message: fmt.Sprintf("job %s failed on %s: %s", job, in.Node, in.Run.Reason)}}
 }
 
-type logCursor struct {
-	since   time.Time // all log lines before this time were already forwarded
-	streams map[string]api.LogPosition
-}
-
-// maxStdoutStderrLag is how far stdout and stderr may lag behind each other in a log.
-const maxStdoutStderrLag = 5 * time.Second
-
-// jobLogEndTime returns the time just after the last line of a job's log, by the clock of the job's node.
-func (c *Client) jobLogEndTime(ctx context.Context, system, job string) (end time.Time) {
-	for line, err := range c.API.Logs(ctx, api.LogQuery{System: system, Service: job, Tail: 1}) {
-		if err == nil { // if the log cannot be read, the output of earlier runs is shown too
-			end = line.At.Add(time.Nanosecond)
-		}
-	}
-	return end
-}
-
 func (c *Client) forwardJobOutput(ctx context.Context, d *Deployment) error {
-	if d.output.streams == nil {
-		d.output.streams = map[string]api.LogPosition{"stdout": {}, "stderr": {}}
-	}
-	read := map[string]api.LogPosition{}
-	for line, err := range c.API.Logs(ctx, api.LogQuery{System: d.System, Service: d.Services[0], Tail: -1, Since: d.output.since}) {
+	d.output = cmp.Or(d.output, &api.LogCursor{})
+	for line, err := range c.API.Logs(ctx, api.LogQuery{System: d.System, Service: d.Services[0], Tail: -1, Cursor: d.output}) {
 		if err != nil {
 			return err
 		}
-		place := read[line.Stream].Next(line.At)
-		read[line.Stream] = place
-		if shown, wanted := d.output.streams[line.Stream]; !wanted || !place.IsAfter(shown) {
-			continue
-		}
-		c.Progress.Output(line)
-		if d.output.streams[line.Stream] = place; line.At.Sub(d.output.since) > maxStdoutStderrLag {
-			d.output.since = line.At.Add(-maxStdoutStderrLag)
+		if line.Stream != "keeper" {
+			c.Progress.Output(line)
 		}
 	}
 	return nil

@@ -7,14 +7,12 @@ import (
 	"net/url"
 	"sync"
 	"time"
-
-	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // streamCursorParam is the query parameter that starts a followed stream after a time on the node's own clock. Earlier releases ignore it.
 const streamCursorParam = "after"
 
-// streamCursors has the time of the newest line from each node. A followed log stream resumes at that time, so that it misses no line that was
+// streamCursors has the time of the newest event from each node. A followed stream resumes at that time, so that it misses no event that was
 // written while the stream was being opened, or was broken.
 type streamCursors struct {
 	mu     sync.Mutex
@@ -50,13 +48,6 @@ func (c *streamCursors) resumeCall(call jsonLinesCall, query url.Values) func(no
 		v := maps.Clone(query)
 		v.Set(streamCursorParam, c.cursorOfNode(node).Format(time.RFC3339Nano))
 		return call.WithQuery(v)
-	}
-}
-
-// trackLines passes log lines through, and advances each node's cursor to the time of its lines.
-func (c *streamCursors) trackLines(all logLines) logLines {
-	return func(yield func(api.LogLine) bool) {
-		all(func(l api.LogLine) bool { c.advance(l.Node, l.At); return yield(l) })
 	}
 }
 

@@ -50,7 +50,7 @@ func (n *sessions) execHere(w http.ResponseWriter, r *http.Request, inst state.I
 	holds := func(s *state.State) bool { // a command beside a process ends with that process
 		return target.PID != 0 || isActive(s.Instances.At(inst.Key))
 	}
-	return n.serveCommand(context.Background(), w, r, inst, req, holds, func(ctx context.Context, b process.Beside, ready func()) (int, error) {
+	return n.serveCommand(context.Background(), w, r, inst, req, session.Copies{}, holds, func(ctx context.Context, b process.Beside, ready func()) (int, error) {
 		ready()
 		code, err := target.Exec(ctx, b, req.Command)
 		if err != nil && target.HasEnded() {
@@ -64,14 +64,14 @@ func (n *sessions) execHere(w http.ResponseWriter, r *http.Request, inst state.I
 type commandWork func(ctx context.Context, b process.Beside, ready func()) (code int, err error)
 
 // serveCommand runs a command for as long as holds is true of State: in the request's session, or without it if the request says so.
-func (n *sessions) serveCommand(ctx context.Context, w http.ResponseWriter, r *http.Request, inst state.Instance, req api.ExecRequest, holds func(*state.State) bool, work commandWork) error {
+func (n *sessions) serveCommand(ctx context.Context, w http.ResponseWriter, r *http.Request, inst state.Instance, req api.ExecRequest, copies session.Copies, holds func(*state.State) bool, work commandWork) error {
 	guarded := func(ctx context.Context, b process.Beside, ready func()) (int, error) {
 		ctx, done := n.contextWhileStateHolds(ctx, inst, holds)
 		defer done()
 		code, err := work(ctx, b, ready)
 		return code, cmp.Or(context.Cause(ctx), err)
 	}
-	return serveSession(ctx, w, r, req.Terminal, func(ctx context.Context, b process.Beside) (int, error) {
+	return serveSession(ctx, w, r, req.Terminal, copies, func(ctx context.Context, b process.Beside) (int, error) {
 		if !req.Detach {
 			code, err := guarded(ctx, b, func() {})
 			if e, ok := errors.AsType[*activate.NotExecutedError](err); ok { // scripts test for a program by this exit code
@@ -113,7 +113,7 @@ func (n *sessions) postCopy(w http.ResponseWriter, r *http.Request, req api.Copy
 		return isActive(s.Instances.At(inst.Key)) || s.Instances.At(inst.Key).Phase == state.Starting && types.Runs(inst.Spec.Type)
 	})
 	defer done()
-	return serveSession(ctx, w, r, nil, func(ctx context.Context, b process.Beside) (int, error) {
+	return serveSession(ctx, w, r, nil, session.Copies{}, func(ctx context.Context, b process.Beside) (int, error) {
 		code, err := target.Copy(ctx, b, copyOf(req))
 		if n.agent.Observed()[inst.Key].PID != target.PID { // the files may have gone with the process
 			return 0, sessionInterruptedError(inst)

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"io"
 	"iter"
 	"math"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
@@ -35,7 +35,6 @@ type logLines = iter.Seq[api.LogLine]
 // The requests end with ctx.
 func (n *streams) fetchPeerLogs(ctx context.Context, q logQuery, missing func(node string)) (all []logLines) {
 	s := n.cluster.State()
-	q.follow = false
 	for _, a := range rpc.Each(n.others(s, q.node), func(id string) (logLines, error) {
 		if s.Nodes.At(id).Down {
 			return nil, cluster.ErrNodeIsDown
@@ -60,14 +59,14 @@ func (n *streams) fetchPeerLog(ctx context.Context, id, name string, q logQuery,
 	ctx, cancel := context.WithCancel(ctx)
 	silence := time.AfterFunc(n.patience(id)+n.cluster.Raft.Slack(id), cancel)
 	defer silence.Stop()
-	resp, err := rpc.Open(ctx, callLogs.WithQuery(q.values()), n.cluster.Peers, id, rpc.None{}) //nolint:bodyclose // closed when its lines are read, or by the end of ctx
+	resp, err := rpc.Open(ctx, callLogs.WithQuery(q.values(name)), n.cluster.Peers, id, rpc.None{}) //nolint:bodyclose // closed when its lines are read, or by the end of ctx
 	if err != nil {
 		return nil, err
 	}
 	return func(yield func(api.LogLine) bool) {
 		defer resp.Body.Close()
 		body := &io.LimitedReader{R: resp.Body, N: math.MaxInt64}
-		if q.tail < tailAllLines {
+		if q.tail < tailAllLines && q.cursor.Of(name).IsEmpty() {
 			body.N = maxTailBytes
 		}
 		in := bufio.NewScanner(body)
@@ -77,12 +76,8 @@ func (n *streams) fetchPeerLog(ctx context.Context, id, name string, q logQuery,
 			defer silence.Stop()
 			return in.Scan()
 		}
-		for left := q.tail; scan() && (left > 0 || q.containers); left-- {
-			var l api.LogLine
-			if json.Unmarshal(in.Bytes(), &l) != nil || !q.matches(l.At, l.Text) {
-				continue
-			}
-			if l.Node = name; !yield(l) { // overwrite the node name in the line, which could be forged
+		for scan() {
+			if l, ok := q.parsePeerLine(in.Bytes(), name); ok && !yield(l) {
 				return
 			}
 		}
@@ -92,20 +87,27 @@ func (n *streams) fetchPeerLog(ctx context.Context, id, name string, q logQuery,
 	}, nil
 }
 
-// mergeLogs joins the logs of several nodes in order of time. The lines of each keep their order.
-func mergeLogs(all []logLines) logLines {
+// mergeLogs joins the logs of several nodes in order of time. The lines of each keep their order. Unless future is zero,
+// lines that are later than it count as the oldest, because the clock has been set back since.
+func mergeLogs(all []logLines, future time.Time) logLines {
 	switch len(all) {
 	case 0:
 		return slices.Values([]api.LogLine{})
 	case 1:
 		return all[0]
 	}
+	timeOf := func(l api.LogLine) time.Time {
+		if !future.IsZero() && l.At.After(future) {
+			return l.At.AddDate(-1000, 0, 0)
+		}
+		return l.At
+	}
 	return func(yield func(api.LogLine) bool) {
-		next, stop := iter.Pull(mergeLogs(all[len(all)/2:]))
+		next, stop := iter.Pull(mergeLogs(all[len(all)/2:], future))
 		defer stop()
 		b, ok := next()
-		for a := range mergeLogs(all[:len(all)/2]) {
-			for ; ok && cmp.Or(b.At.Compare(a.At), cmp.Compare(b.Node, a.Node)) < 0; b, ok = next() {
+		for a := range mergeLogs(all[:len(all)/2], future) {
+			for ; ok && cmp.Or(timeOf(b).Compare(timeOf(a)), cmp.Compare(b.Node, a.Node)) < 0; b, ok = next() {
 				if !yield(b) {
 					return
 				}
@@ -116,6 +118,38 @@ func mergeLogs(all []logLines) logLines {
 		}
 		for ok && yield(b) {
 			b, ok = next()
+		}
+	}
+}
+
+// tailOf returns the lines that q.tail asks for, and then the marks. The lines after the reader's cursor all pass, and are not counted.
+func (q logQuery) tailOf(s *state.State, all logLines) logLines {
+	if q.tail >= tailAllLines {
+		return all
+	}
+	return func(yield func(api.LogLine) bool) {
+		var last, marks []api.LogLine
+		isWanted := true
+		counted := func(count func(api.LogLine) bool) {
+			all(func(l api.LogLine) bool {
+				switch _, isResumed := q.cursor.PositionIn(l); {
+				case l.IsMark():
+					marks = append(marks, l)
+				case isResumed:
+					isWanted = yield(l)
+				default:
+					return count(l)
+				}
+				return isWanted
+			})
+		}
+		if q.containers {
+			last = lastLinesOfEachContainer(s, q, counted)
+		} else {
+			last = lastLines(counted, q.tail)
+		}
+		if isWanted {
+			slices.Values(append(last, marks...))(yield)
 		}
 	}
 }

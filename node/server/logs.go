@@ -28,7 +28,9 @@ type logQuery struct {
 	tail                  int
 	follow, brief         bool
 	containers, gaps      bool // see api.LogQuery
-	index                 int  // of the replica whose log on this node is read
+	marks                 bool
+	cursor                *api.LogCursor
+	index                 int // of the replica whose log on this node is read
 	since, until          time.Time
 	grep                  string
 	pattern               *regexp.Regexp // of grep; nil if that is empty
@@ -38,7 +40,11 @@ func parseLogQuery(r *http.Request) (logQuery, error) {
 	v := r.URL.Query()
 	q := logQuery{system: cluster.SystemOf(v.Get("system")), service: v.Get("service"), node: v.Get("node"), follow: v.Get("follow") != "", brief: v.Get("brief") != ""}
 	q.containers, q.gaps = v.Get("containers") != "", v.Get("gaps") != ""
+	q.marks = v.Get("marks") != ""
 	var err error
+	if q.cursor, err = api.ParseLogCursor(v); err != nil {
+		return q, err
+	}
 	if q.tail, err = intParam(r, "tail", 100); err != nil {
 		return q, err
 	}
@@ -84,8 +90,12 @@ func (q logQuery) matches(at time.Time, text string) bool {
 	return (q.until.IsZero() || !at.After(q.until)) && (q.pattern == nil || q.pattern.MatchString(words.Clean(text)))
 }
 
-func (q logQuery) values() url.Values {
+// values returns the parameters with which another node is asked.
+func (q logQuery) values(node string) url.Values {
 	v := url.Values{"system": {q.system}, "service": {q.service}, "tail": {fmt.Sprint(q.tail)}}
+	if q.marks || q.follow || !q.cursor.IsEmpty() {
+		q.cursor.Of(node).AddTo(v)
+	}
 	if q.follow {
 		v.Set("follow", "1")
 	}
@@ -118,7 +128,7 @@ func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 		n.sendOwnLogs(w, r, q)
 		return
 	}
-	err = n.checkServicesExist(r.Context(), q)
+	err = n.checkServicesExist(q)
 	if err == nil && q.node != "" {
 		_, err = cluster.MemberNamed(n.cluster.State(), q.node)
 	}
@@ -131,34 +141,39 @@ func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 
 func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q logQuery) {
 	var missing []string
-	seen := newStreamCursors(q.tail)
-	sources := n.fetchPeerLogs(ctx, q, func(node string) { missing = append(missing, node) })
+	began, earlier := time.Now(), q
+	earlier.follow, earlier.marks = false, q.marks || q.follow
+	sources := n.fetchPeerLogs(ctx, earlier, func(node string) { missing = append(missing, node) })
 	if q.node == "" || q.node == n.cluster.Name {
-		sources = append(sources, n.localLogLines(ctx, q))
+		sources = append(sources, n.localLogLines(ctx, earlier))
 	}
-	all := seen.trackLines(mergeLogs(sources))
-	switch {
-	case q.tail >= tailAllLines:
-	case q.containers:
-		all = slices.Values(lastLinesOfEachContainer(n.cluster.State(), q, all))
-	default:
-		all = slices.Values(lastLines(all, q.tail))
+	all := q.tailOf(n.cluster.State(), mergeLogs(sources, time.Time{}))
+	if q.tail < tailAllLines && q.cursor.IsEmpty() { // so the header can name a node that stops halfway
+		all = slices.Values(slices.Collect(all))
 	}
 	unanswered := slices.Sorted(slices.Values(missing))
 	if missing = nil; len(unanswered) > 0 {
 		w.Header().Set(api.UnansweredHeader, strings.Join(unanswered, ","))
 	}
-	out := newLines(w)
-	switch err := sendAllLines(out, all); {
+	q.cursor = q.cursor.Clone()
+	out, pass := newLines(w), q.cursor.Track()
+	err := sendAllLines(out, func(yield func(api.LogLine) bool) {
+		all(func(l api.LogLine) bool { return !pass(l) || l.IsMark() && !q.marks || yield(l) })
+	})
+	switch {
 	case err != nil: // the client has gone
+	case q.follow:
+		n.followLogs(ctx, out, q, began, unanswered, missing)
+	case q.gaps:
+		for _, node := range missing {
+			_ = out.send(api.LogLine{At: time.Now(), Node: node, Gap: api.GapBegins}) // it fails only when the client has gone
+		}
 	case len(missing) > 0: // too late for the header
 		_ = out.send(map[string]*api.Error{"error": {Code: api.CodeFailed, Message: "the log stream from " + strings.Join(missing, ", ") + " was interrupted", Hint: "Try again."}})
-	case q.follow:
-		n.followLogs(ctx, out, q, seen, unanswered)
 	}
 }
 
-func (n *streams) knowsService(ctx context.Context, q logQuery) error {
+func (n *streams) knowsService(q logQuery) error {
 	s := n.cluster.State()
 	if len(s.ServiceInstances(q.system, q.service)) > 0 {
 		return nil
@@ -169,7 +184,7 @@ func (n *streams) knowsService(ctx context.Context, q logQuery) error {
 		}
 	}
 	if n.cluster.Raft.Leader() == "" {
-		return n.hasOwnLog(ctx, q)
+		return n.hasOwnLog(q)
 	}
 	hint := config.Suggestion(q.service, serviceNames(s, q.system))
 	if !s.Systems.Has(q.system) {
@@ -179,8 +194,8 @@ func (n *streams) knowsService(ctx context.Context, q logQuery) error {
 }
 
 // hasOwnLog returns an error unless this node has lines of a service. They may be newer than what it knows of the cluster.
-func (n *streams) hasOwnLog(ctx context.Context, q logQuery) error {
-	if filepath.Base(q.service) == q.service && filepath.IsLocal(q.service) && n.readLines(ctx, q, 1, func(api.LogLine) bool { return true }) > 0 {
+func (n *streams) hasOwnLog(q logQuery) error {
+	if filepath.Base(q.service) == q.service && filepath.IsLocal(q.service) && logs.End(n.logPath(q)) > 0 {
 		return nil
 	}
 	return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("this node knows no service %q, and cannot reach the cluster's leader to check", q.service), Hint: "See isonomia status --stale."}
@@ -194,32 +209,78 @@ func serviceNames(s *state.State, system string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// serviceLines returns the newest lines of one log on this node. A long line takes several records, and few may match, so more are
-// read until there are enough lines.
+func (n *streams) logPath(q logQuery) string {
+	return logs.Path(agent.LogDir(n.dir, q.system), q.logName())
+}
+
+// logSpan is the part of a log between two positions.
+type logSpan struct {
+	after, end logs.Position
+	isResumed  bool // the reader has the lines up to after
+}
+
+// rereadBytes is how far before the position of a reader a long line may have begun that ends after it.
+const rereadBytes = 2 * logs.MaxWhole
+
+func (s logSpan) firstToRead() logs.Position {
+	if s.isResumed {
+		return s.after - min(s.after, rereadBytes)
+	}
+	return s.after
+}
+
+// spanOf returns what one log on this node has for a query now.
+func (n *streams) spanOf(q logQuery) logSpan {
+	span := logSpan{end: logs.End(n.logPath(q))}
+	position, isKnown := q.cursor.PositionIn(n.markOf(q, 0))
+	span.after, span.isResumed = logs.Position(position).In(span.end), isKnown
+	if q.containers {
+		start, isCurrent := n.startOfContainer(q)
+		if !isCurrent {
+			start = span.end
+		}
+		span.after = max(span.after, start.In(span.end))
+	}
+	return span
+}
+
+func (n *streams) markOf(q logQuery, position logs.Position) api.LogLine {
+	return api.LogLine{Node: n.cluster.Name, Service: q.service, Index: q.index, Position: uint64(position)}
+}
+
+// serviceLines returns the lines of one log on this node, and then its mark.
 func (n *streams) serviceLines(ctx context.Context, q logQuery) logLines {
-	q.follow = false
 	return func(yield func(api.LogLine) bool) {
-		if q.containers {
-			start, isCurrent := n.startOfContainer(q)
-			if !isCurrent {
+		span := n.spanOf(q)
+		for l := range n.linesOfSpan(ctx, q, span) {
+			if !yield(l) {
 				return
 			}
-			if start.After(q.since) {
-				q.since = start
-			}
 		}
-		if q.tail >= tailAllLines {
-			n.readLines(ctx, q, 0, yield)
+		if q.marks && ctx.Err() == nil {
+			yield(n.markOf(q, max(span.after, span.end)))
+		}
+	}
+}
+
+// linesOfSpan returns the newest lines of a span. A long line takes several records, and few may match, so more are read until there
+// are enough lines.
+func (n *streams) linesOfSpan(ctx context.Context, q logQuery, span logSpan) logLines {
+	return func(yield func(api.LogLine) bool) {
+		if span.after >= span.end {
 			return
 		}
-		tail := max(q.tail, 1)
-		for records := tail + 1; ; records *= 8 {
+		if q.tail >= tailAllLines || span.isResumed {
+			n.readLines(ctx, q, span, 0, yield)
+			return
+		}
+		for records := q.tail + 1; q.tail > 0; records *= 8 {
 			var lines []api.LogLine
-			read := n.readLines(ctx, q, records, func(l api.LogLine) bool {
-				lines = append(lines[max(0, len(lines)-tail):], l) // a search may read the whole log
+			read := n.readLines(ctx, q, span, records, func(l api.LogLine) bool {
+				lines = append(lines[max(0, len(lines)-q.tail):], l) // a search may read the whole log
 				return true
 			})
-			if len(lines) > tail || read < records {
+			if len(lines) > q.tail || read < records {
 				slices.Values(lines[max(0, len(lines)-q.tail):])(yield)
 				return
 			}
@@ -229,27 +290,33 @@ func (n *streams) serviceLines(ctx context.Context, q logQuery) logLines {
 
 const logIsFullText = "older lines may be missing, because the log has reached its size limit (isonomia agent --service-log-size)"
 
-// readLines passes on the lines of the newest records, or of all if records is 0. It returns how many records there were.
-func (n *streams) readLines(ctx context.Context, q logQuery, records int, take func(api.LogLine) bool) (read int) {
-	dir := agent.LogDir(n.dir, q.system)
-	log := logs.Read(ctx, dir, q.logName(), records)
+// readLines passes on the lines of a span that are among the log's newest records, or among all if records is 0. It returns how many records it has read.
+func (n *streams) readLines(ctx context.Context, q logQuery, span logSpan, records int, take func(api.LogLine) bool) (read int) {
+	path := n.logPath(q)
 	counted := func(yield func(logs.Line, error) bool) {
-		for line, err := range log {
-			read++
-			if read == 1 && records == 0 && q.containers && line.Time.After(q.since) && logs.IsFull(dir, q.logName()) &&
-				!yield(logs.Line{Time: line.Time, Stream: 'k', Text: logIsFullText}, nil) {
+		for line, err := range logs.Tail(path, records, span.firstToRead()) {
+			if read++; ctx.Err() != nil || line.End > span.end && records == 0 {
 				return
 			}
-			if (err != nil || !line.Time.Before(q.since)) && !yield(line, err) {
+			isWanted := line.End <= span.end && (span.isResumed || !line.Time.Before(q.since))
+			if read == 1 && records == 0 && (q.containers || span.isResumed) && isWanted && logs.HasLost(path, span.after) &&
+				!yield(logs.Line{Time: line.Time, Stream: 'k', Text: logIsFullText, End: span.after + 1}, nil) {
+				return
+			}
+			if (err != nil || isWanted) && !yield(line, err) {
 				return
 			}
 		}
 	}
 	style := logStyleOf(n.cluster.State(), q)
-	for line, err := range logs.Whole(counted, false) {
+	for line, err := range logs.Whole(counted, span.isResumed) {
 		if err != nil {
 			n.log.Warn("cannot read the rest of a service's log", "service", q.service, "err", err)
 			break
+		}
+		isBeingWritten := line.Cut && len(line.Text)%logs.MaxLine == 0 && len(line.Text) < logs.MaxWhole
+		if line.End <= span.after || isBeingWritten && q.marks { // whoever goes on from the mark gets that line whole
+			continue
 		}
 		if line, shown := style.formatLine(line); shown && q.matches(line.Time, line.Text) && !take(n.apiLine(q, line)) {
 			break
@@ -258,27 +325,47 @@ func (n *streams) readLines(ctx context.Context, q logQuery, records int, take f
 	return read
 }
 
+var streamNames = [256]string{'o': "stdout", 'e': "stderr", 'k': "keeper"}
+
 func (n *streams) apiLine(q logQuery, l logs.Line) api.LogLine {
-	stream := map[byte]string{'o': "stdout", 'e': "stderr", 'k': "keeper"}[l.Stream]
-	return api.LogLine{At: l.Time, Node: n.cluster.Name, Service: q.service, Index: q.index, Stream: stream, Text: l.Text, Cut: l.Cut}
+	line := n.markOf(q, l.End)
+	line.At, line.Stream, line.Text, line.Cut = l.Time, streamNames[l.Stream], l.Text, l.Cut
+	return line
 }
 
 func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery) {
 	out := newLines(w)
 	if !q.follow {
 		_ = sendAllLines(out, n.localLogLines(r.Context(), q)) // the asking node notices a broken answer
-		return
-	}
-	start := logStartOfRequest(r)
-	if w.Header().Set(followsAfterHeader, start.after.Format(time.RFC3339Nano)); out.rc.Flush() == nil {
-		n.followLocalLogs(r.Context(), q, start, func(l api.LogLine) error { return out.send(l) })
+	} else if out.rc.Flush() == nil {
+		n.followLocalLogs(r.Context(), q, streamCursorOfRequest(r), func(l api.LogLine) error {
+			if l.IsMark() && !q.marks {
+				return nil
+			}
+			return out.send(l)
+		})
 	}
 }
 
-// followService passes on the lines of one log after a time.
-func (n *streams) followService(ctx context.Context, q logQuery, after time.Time, send func(api.LogLine) error) {
-	log := logs.Follow(ctx, logs.Path(agent.LogDir(n.dir, q.system), q.logName()), after.Add(-maxLogDisorder)) // a long line may begin before after, and end later
-	for line, err := range logs.Whole(log, true) {
+// startOfFollowing returns the position after which a log is followed. If the reader has none, because this node did not answer at the time
+// began, only the clock can tell which lines are newer than the request.
+func (n *streams) startOfFollowing(q logQuery, began time.Time) logs.Position {
+	if _, isKnown := q.cursor.PositionIn(n.markOf(q, 0)); isKnown {
+		q.containers = false // it shows the lines of a container that is replaced meanwhile too
+	}
+	span := n.spanOf(q)
+	if q.tail >= tailAllLines {
+		began = q.since
+	}
+	if span.isResumed || began.IsZero() && q.tail >= tailAllLines {
+		return span.after
+	}
+	return max(span.after, logs.Since(n.logPath(q), cmp.Or(began, time.Now()).Add(time.Millisecond)))
+}
+
+// followService passes on the lines of one log after a position.
+func (n *streams) followService(ctx context.Context, q logQuery, after logs.Position, send func(api.LogLine) error) {
+	for line, err := range logs.Whole(logs.Follow(ctx, n.logPath(q), logSpan{after: after, isResumed: true}.firstToRead()), true) {
 		if err != nil {
 			return
 		}
@@ -286,7 +373,7 @@ func (n *streams) followService(ctx context.Context, q logQuery, after time.Time
 		if line.Stream == 'k' { // a deployment may have changed the style since the last such line
 			line, shown = logStyleOf(n.cluster.State(), q).formatLine(line)
 		}
-		if shown && line.Time.After(after) && q.matches(line.Time, line.Text) && send(n.apiLine(q, line)) != nil {
+		if shown && line.End > after && q.matches(line.Time, line.Text) && send(n.apiLine(q, line)) != nil {
 			return
 		}
 	}

@@ -47,6 +47,17 @@ func TestLogStyle(t *testing.T) {
 	}
 }
 
+func TestLinesFromBeforeAClockStepAreNotTheNewest(t *testing.T) {
+	at := func(service string, second int64) api.LogLine {
+		return api.LogLine{Service: service, At: time.Unix(second, 0)}
+	}
+	idle, busy := []api.LogLine{at("idle", 90), at("idle", 99)}, []api.LogLine{at("busy", 95), at("busy", 10), at("busy", 11)}
+	merged := mergeLogs([]logLines{slices.Values(idle), slices.Values(busy)}, time.Unix(20, 0))
+	if got, want := slices.Collect(merged), []api.LogLine{idle[0], busy[0], idle[1], busy[1], busy[2]}; !slices.Equal(got, want) {
+		t.Errorf("got %v", got)
+	}
+}
+
 func TestLogsAreMergedByTimeAndNode(t *testing.T) {
 	log := func(node string, seconds ...int64) logLines {
 		var all []api.LogLine
@@ -55,7 +66,7 @@ func TestLogsAreMergedByTimeAndNode(t *testing.T) {
 		}
 		return slices.Values(all)
 	}
-	merged := mergeLogs([]logLines{log("c", 1, 2, 7), log("d"), log("a", 2, 2, 5), log("b", 0, 6, 8, 9)})
+	merged := mergeLogs([]logLines{log("c", 1, 2, 7), log("d"), log("a", 2, 2, 5), log("b", 0, 6, 8, 9)}, time.Time{})
 	for tail, want := range map[int]string{0: "", 3: "cbb", 100: "bcaacabcbb"} {
 		got := ""
 		for _, l := range lastLines(merged, tail) {

@@ -2,8 +2,8 @@ package server
 
 import (
 	"slices"
-	"time"
 
+	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -11,13 +11,13 @@ import (
 
 // This file shows logs by container, as Docker does: see api.LogQuery.Containers.
 
-// startOfContainer returns the time before which one of this node's logs has only the lines of replaced containers. isCurrent is false if
+// startOfContainer returns the position before which one of this node's logs has only the lines of replaced containers. isCurrent is false if
 // it has nothing else.
-func (n *streams) startOfContainer(q logQuery) (start time.Time, isCurrent bool) {
+func (n *streams) startOfContainer(q logQuery) (start logs.Position, isCurrent bool) {
 	s := n.cluster.State()
 	instances := s.ServiceInstances(q.system, q.service)
 	if len(instances) == 0 {
-		return startOfFailedDeployment(s, q.system)
+		return startOfFailedDeployment(s, q.system, agent.ReadLogStarts(n.logPath(q)))
 	}
 	var ofThisLog *state.Instance
 	for i, r := range instances {
@@ -26,11 +26,11 @@ func (n *streams) startOfContainer(q logQuery) (start time.Time, isCurrent bool)
 		}
 	}
 	if ofThisLog == nil {
-		return time.Time{}, false
+		return 0, false
 	}
-	start, exists := agent.ContainerCreated(n.dir, ofThisLog.InstanceSpec)
+	start, exists := agent.ContainerLogStart(n.dir, n.logPath(q), ofThisLog.InstanceSpec)
 	hasRunHere := ofThisLog.Node == n.cluster.Self && ofThisLog.Phase != state.Planned && ofThisLog.Phase != state.Prepared
-	return start.Truncate(time.Millisecond), exists || hasRunHere // the times of a log are whole milliseconds
+	return start, exists || hasRunHere
 }
 
 // rankOfInstance says which of a replica's instances a log belongs to: preferably one on this node, and then one that is not being replaced.
@@ -45,14 +45,12 @@ func (n *streams) rankOfInstance(r state.Instance) (rank int) {
 }
 
 // startOfFailedDeployment is startOfContainer for a service that has no container. If a rollback has just removed it, its lines say why.
-func startOfFailedDeployment(s *state.State, system string) (start time.Time, isCurrent bool) {
-	const clockError = time.Minute // the time of a deployment is that of the leader
+func startOfFailedDeployment(s *state.State, system string, starts agent.LogStarts) (start logs.Position, isCurrent bool) {
 	newest, known := s.Intent(system, s.Systems.At(system).Intent)
 	if !known { // this node may be behind
-		return time.Time{}, true
+		return 0, true
 	}
-	failed, _ := s.Intent(system, newest.Number-1)
-	return failed.At.Add(-clockError), newest.Kind == state.KindAuto
+	return starts.OfIntent, newest.Kind == state.KindAuto && starts.Intent+1 >= newest.Number
 }
 
 func currentInstances(s *state.State, system, service string) []state.Instance {

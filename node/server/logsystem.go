@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"os"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/node/agent"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -17,7 +17,11 @@ import (
 
 // This file joins the logs of several services or replicas on one node.
 
-const newLogScanInterval = time.Second
+const (
+	newLogScanInterval = time.Second
+	// clockStepAtLeast is how far in the future a line must be to prove that the clock was set back since.
+	clockStepAtLeast = 5 * time.Second
+)
 
 func (q logQuery) isOfOneService() bool { return q.service != "" && !strings.Contains(q.service, ",") }
 
@@ -26,7 +30,7 @@ func (q logQuery) forService(service string) logQuery {
 	return q
 }
 
-func (n *streams) checkServicesExist(ctx context.Context, q logQuery) error {
+func (n *streams) checkServicesExist(q logQuery) error {
 	if q.service == "" {
 		if n.cluster.State().Systems.Has(q.system) || n.cluster.Raft.Leader() == "" {
 			return nil
@@ -34,7 +38,7 @@ func (n *streams) checkServicesExist(ctx context.Context, q logQuery) error {
 		return &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + q.system, Hint: "Specify another system with --system; isonomia status lists the systems."}
 	}
 	for service := range strings.SplitSeq(q.service, ",") {
-		if err := n.knowsService(ctx, q.forService(service)); err != nil {
+		if err := n.knowsService(q.forService(service)); err != nil {
 			return err
 		}
 	}
@@ -49,46 +53,56 @@ func (n *streams) localLogs(q logQuery) (all []logQuery) {
 		all = append(all, q)
 	}
 	files, _ := os.ReadDir(agent.LogDir(n.dir, q.system)) // the directory is missing if nothing of this system has run on this node
-	asked := strings.Split(q.service, ",")
+	asked, isListed := strings.Split(q.service, ","), map[string]bool{q.service: true}
 	for _, f := range files {
-		name, isLog := strings.CutSuffix(f.Name(), ".log")
+		name, isLog := logs.NameOfFile(f.Name()) // the newest file is missing during a rotation
 		one := q
 		one.service, one.index = activate.SplitReplicaLogName(name)
 		isAsked := slices.Contains(asked, one.service) || q.service == ""
-		if isLog && !f.IsDir() && isAsked && name != q.service {
-			all = append(all, one)
+		if isLog && !f.IsDir() && !logs.IsTemporary(name) && isAsked && !isListed[name] {
+			all, isListed[name] = append(all, one), true
 		}
 	}
 	return all
 }
 
+// localLogLines returns the lines of this node. Its marks end with one without a service.
 func (n *streams) localLogLines(ctx context.Context, q logQuery) logLines {
-	asked := n.localLogs(q)
-	if len(asked) == 1 {
-		return n.serviceLines(ctx, asked[0])
+	return func(yield func(api.LogLine) bool) {
+		var all []logLines
+		for _, one := range n.localLogs(q) {
+			all = append(all, n.serviceLines(ctx, one))
+		}
+		for l := range q.tailOf(n.cluster.State(), mergeLogs(all, time.Now().Add(clockStepAtLeast))) {
+			if !yield(l) {
+				return
+			}
+		}
+		if q.marks && ctx.Err() == nil {
+			yield(api.LogLine{Node: n.cluster.Name})
+		}
 	}
-	until := cmp.Or(q.until, time.Now()) // all logs are cut off at the same time, from which a following client continues
-	var all []logLines
-	for _, one := range asked {
-		one.until = until
-		all = append(all, n.serviceLines(ctx, one))
-	}
-	if q.tail >= tailAllLines || q.containers {
-		return mergeLogs(all)
-	}
-	return func(yield func(api.LogLine) bool) { slices.Values(lastLines(mergeLogs(all), q.tail))(yield) }
 }
 
-// followLocalLogs sends this node's log lines from start on. Several goroutines may call send.
-func (n *streams) followLocalLogs(ctx context.Context, q logQuery, start logStart, send func(api.LogLine) error) {
+// followLocalLogs sends the marks of this node's logs, and the lines after them. Several goroutines may call send.
+func (n *streams) followLocalLogs(ctx context.Context, q logQuery, began time.Time, send func(api.LogLine) error) {
 	var followers sync.WaitGroup
 	defer followers.Wait()
-	for followed := map[string]bool{}; ctx.Err() == nil; wait.For(ctx, newLogScanInterval) {
+	for followed, isFirst := map[string]bool{}, true; ctx.Err() == nil; wait.For(ctx, newLogScanInterval) {
 		for _, one := range n.localLogs(q) {
-			if !followed[one.logName()] {
-				followed[one.logName()] = true
-				followers.Go(func() { n.followService(ctx, one, start.of(one.logName()), send) })
+			if followed[one.logName()] {
+				continue
 			}
+			followed[one.logName()] = true
+			var after logs.Position // a log that appears later is new
+			if _, isKnown := q.cursor.PositionIn(n.markOf(one, 0)); isFirst || isKnown {
+				after = n.startOfFollowing(one, began)
+				_ = send(n.markOf(one, after)) // it fails only when the request has ended
+			}
+			followers.Go(func() { n.followService(ctx, one, after, send) })
+		}
+		if isFirst {
+			isFirst, _ = false, send(api.LogLine{Node: n.cluster.Name})
 		}
 	}
 }

@@ -127,7 +127,15 @@ func (n *sessions) postOneOffCommand(w http.ResponseWriter, r *http.Request, req
 	holds := func(s *state.State) bool {
 		return s.MayCommandGoOn(req.ID) || req.ID == "" && s.IsStillOnNode(inst.Key)
 	}
-	return n.serveCommand(r.Context(), w, r, inst, req.ExecRequest, holds, func(ctx context.Context, b process.Beside, ready func()) (int, error) {
+	var copies session.Copies
+	if !req.Detach { // the output of a detached command goes to the service's log
+		var done func()
+		if copies, done, err = n.agent.PipeToLogDriver(inst.InstanceSpec); err != nil {
+			return err
+		}
+		defer done()
+	}
+	return n.serveCommand(r.Context(), w, r, inst, req.ExecRequest, copies, holds, func(ctx context.Context, b process.Beside, ready func()) (int, error) {
 		return n.agent.RunOneOff(ctx, inst, agent.OneOffCommand{Record: req.ID, IsDetached: req.Detach, Run: func(ctx context.Context, fresh process.OneOff) (int, error) {
 			switch {
 			case len(req.Command) == 0:
@@ -186,7 +194,7 @@ func (n *sessions) copyViaTemporaryInstance(w http.ResponseWriter, r *http.Reque
 	n.emitSessionEvent(r, inst, req.User, "cp was run in a fresh instance")
 	ctx, done := n.contextWhileStateHolds(r.Context(), inst, func(s *state.State) bool { return s.IsStillOnNode(inst.Key) })
 	defer done()
-	return serveSession(ctx, w, r, nil, func(ctx context.Context, b process.Beside) (code int, err error) {
+	return serveSession(ctx, w, r, nil, session.Copies{}, func(ctx context.Context, b process.Beside) (code int, err error) {
 		return n.agent.RunInStoppedContainer(ctx, inst, func(ctx context.Context, fresh process.OneOff) (int, error) {
 			target := session.Target{PID: fresh.PID, Given: fresh.Given, User: req.User, MayBeRoot: n.maySessionRunAsRoot(r, inst)}
 			return target.Copy(ctx, b, copyOf(req))

@@ -110,7 +110,9 @@ func (n *Server) statusRoutes() []route.Route {
 			route.Query[string]("grep", "Only the lines that match this regular expression (RE2). It ignores case unless it has a capital letter."),
 			route.Query[bool]("brief", "Shorten the lines that report process starts and exits, and omit them for jobs that succeed."),
 			route.Query[bool]("containers", "Show a Compose project as Docker does: only the output of its present containers, with `tail` lines of each."),
-			route.Query[bool]("gaps", "While following, also send a line with `gap` when a node stops answering, and when it is back."), followParam, unansweredHeader},
+			route.Query[bool]("gaps", "Send a line with `gap` when a node stops answering, instead of an error. While following, send another when the node is back."),
+			route.Query[bool]("marks", "Also send lines without `stream`, whose `position` says how far a log has been sent. One without `service` follows those of each node."),
+			route.Query[string]("from", "NODE/SERVICE/INDEX/POSITION of a line or mark, once for each log. Send all later lines of that log, whatever `tail` and `since` say."), followParam, unansweredHeader},
 		Answer: route.Stream[api.LogLine]().OrError(),
 	}, {
 		Pattern: "GET /v1/events", Right: access.See, OfNoSystem: true, Handler: n.streams.merge(callEvents, n.streams.events),

@@ -141,14 +141,14 @@ func upgradeConnection(w http.ResponseWriter, r *http.Request) (upgradedConn, er
 const sessionCloseTimeout = time.Minute
 
 // serveSession upgrades a request's connection, and runs the session's work on it.
-func serveSession(ctx context.Context, w http.ResponseWriter, r *http.Request, terminal *api.TerminalSize, work session.Work) error {
+func serveSession(ctx context.Context, w http.ResponseWriter, r *http.Request, terminal *api.TerminalSize, copies session.Copies, work session.Work) error {
 	conn, err := upgradeConnection(w, r)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	frames := api.NewFrames(conn)
-	code, gone, err := session.Serve(ctx, conn, frames, terminal, work)
+	code, gone, err := session.Serve(ctx, conn, frames, terminal, copies, work)
 	end := api.ExecEnd{Code: code}
 	if err != nil {
 		end.Error = explain(ctx, err)

@@ -40,10 +40,24 @@ func (u unread) Read(p []byte) (n int, err error) {
 // Work is what a session does. It gets the caller's streams, and returns an exit code.
 type Work func(context.Context, process.Beside) (code int, err error)
 
+// Copies get stdout and stderr too, unless they are nil. All output of a terminal counts as stdout.
+type Copies [2]*os.File
+
+func (c Copies) tee(kind byte, output io.Reader) io.Reader {
+	to := c[0]
+	if kind == api.FrameErrors {
+		to = c[1]
+	}
+	if to == nil {
+		return output
+	}
+	return io.TeeReader(output, to)
+}
+
 // Serve runs work. It reads input frames from the caller and sends output frames back. The work is stopped when the caller disconnects, or when
 // outer ends, whose cause is then the error. Input is read until the caller disconnects, even after Serve has returned. gone is closed at that
 // moment; it is nil if no input is read.
-func Serve(outer context.Context, from io.Reader, to *api.Frames, terminal *api.TerminalSize, work Work) (code int, gone <-chan struct{}, err error) {
+func Serve(outer context.Context, from io.Reader, to *api.Frames, terminal *api.TerminalSize, copies Copies, work Work) (code int, gone <-chan struct{}, err error) {
 	s, err := open(terminal)
 	if err != nil {
 		return 0, nil, err
@@ -59,8 +73,8 @@ func Serve(outer context.Context, from io.Reader, to *api.Frames, terminal *api.
 	var outputs sync.WaitGroup
 	for kind, f := range s.outputs {
 		outputs.Go(func() {
-			if err := to.Copy(kind, f); errors.Is(err, os.ErrDeadlineExceeded) { // a slow caller may have used up lastOutput
-				_ = to.Copy(kind, io.LimitReader(unread{f}, maxUnread))
+			if err := to.Copy(kind, copies.tee(kind, f)); errors.Is(err, os.ErrDeadlineExceeded) { // a slow caller may have used up lastOutput
+				_ = to.Copy(kind, copies.tee(kind, io.LimitReader(unread{f}, maxUnread)))
 			}
 		})
 	}

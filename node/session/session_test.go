@@ -79,7 +79,7 @@ func TestSessionEndsWithItsCaller(t *testing.T) {
 
 // run serves a request for a command that runs beside no service.
 func run(from io.Reader, to *api.Frames, req api.ExecRequest) (code int, gone <-chan struct{}, err error) {
-	return Serve(context.Background(), from, to, req.Terminal, func(ctx context.Context, b process.Beside) (int, error) {
+	return Serve(context.Background(), from, to, req.Terminal, Copies{}, func(ctx context.Context, b process.Beside) (int, error) {
 		return Target{}.Exec(ctx, b, req.Command)
 	})
 }

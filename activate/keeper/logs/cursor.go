@@ -3,15 +3,14 @@ package logs
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"iter"
 	"math"
 	"os"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -19,27 +18,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// Position is the place after a record. It stays valid when files are renamed or copied. With only a Time, it is before the first newer record.
-type Position struct {
-	Time   time.Time `json:"time"`
-	Offset int64     `json:"offset,omitempty"` // at which the record begins in its file
-	Length int       `json:"length,omitempty"`
-	Sum    uint32    `json:"sum,omitempty"`
-}
-
-func (p Position) isIn(f *os.File) bool {
-	if p.Length <= 0 || p.Length > 2*MaxLine {
-		return false
-	}
-	record := make([]byte, p.Length)
-	_, err := f.ReadAt(record, p.Offset)
-	return err == nil && crc32.ChecksumIEEE(record) == p.Sum
-}
-
 // Missed says how many lines were deleted before a Cursor had read them.
 type Missed struct {
 	Lines uint64
-	// AndMore says that whole files have come and gone unseen, so that their lines could not be counted.
+	// AndMore says that records have come and gone unseen, so that their lines could not be counted.
 	AndMore bool
 }
 
@@ -56,11 +38,11 @@ func (m Missed) String() string {
 // followEvery is how often a followed log is polled.
 const followEvery = 100 * time.Millisecond
 
-// Follow yields the records of the log at path that are newer than after, also those that are written later, until ctx ends. In the place of
+// Follow yields the records of the log at path after a position, also those that are written later, until ctx ends. In the place of
 // records that rotation has deleted unread, it yields a note.
-func Follow(ctx context.Context, path string, after time.Time) iter.Seq2[Line, error] {
+func Follow(ctx context.Context, path string, after Position) iter.Seq2[Line, error] {
 	return func(yield func(Line, error) bool) {
-		c := NewCursor(path, Position{Time: after})
+		c := NewCursor(path, after)
 		defer c.Close()
 		for ctx.Err() == nil {
 			l, err := c.Next()
@@ -73,7 +55,8 @@ func Follow(ctx context.Context, path string, after time.Time) iter.Seq2[Line, e
 				wait.For(ctx, followEvery)
 				continue
 			}
-			if m := c.TakeMissed(); m != (Missed{}) && !yield(Line{Time: l.Time, Stream: 'k', Text: m.String() + " are missing, because the log has reached its size limit"}, nil) {
+			if m := c.TakeMissed(); m != (Missed{}) && err == nil &&
+				!yield(Line{Time: l.Time, Stream: 'k', Text: m.String() + " are missing, because the log has reached its size limit", End: l.End - 1}, nil) {
 				return
 			}
 			if !yield(l, err) || err != nil {
@@ -83,30 +66,48 @@ func Follow(ctx context.Context, path string, after time.Time) iter.Seq2[Line, e
 	}
 }
 
-// Cursor reads a log for a reader that may fall far behind, and counts what that reader misses. It holds the unread files open, so it can
+// Held are records that the keeper has in its memory, because the disk is full or nearly so.
+type Held struct {
+	// After is the position after which the keeper has all records.
+	After Position `json:"after"`
+	// Text has some of them, in the format of a file. It begins with a mark.
+	Text []byte `json:"text,omitempty"`
+}
+
+// heldEvery is how often a cursor asks for held records while the files do not change and the keeper has had none.
+const heldEvery = time.Second
+
+// Cursor reads a log for a reader that may fall far behind, and counts what that reader misses. It holds the files open, so it can
 // still count the lines of a file that has been deleted.
 type Cursor struct {
-	path  string
-	last  Position
-	files []*os.File // the oldest first; the first is being read
-	in    *bufio.Reader
-	next  int64 // offset of the next record in files[0]
-	skips bool  // the position was not found, so records are passed over until one is newer
-	// mayHaveGap says that files may be missing before the next record.
-	mayHaveGap bool
-	missed     Missed
+	// AskKeeper returns the first held records after a position. If it is nil, only the files are read.
+	AskKeeper func(after Position) Held
+
+	path   string
+	last   Position
+	missed Missed
+
+	files  files
+	index  int // of the file that is being read
+	in     *bufio.Reader
+	offset int64    // of the next line in that file
+	at     Position // of that line
+
+	held    Held // what is left of it
+	heldAt  Position
+	askNext time.Time
 }
 
 // NewCursor returns a cursor on the log at path, which need not exist yet.
-func NewCursor(path string, at Position) *Cursor {
-	return &Cursor{path: path, last: at, in: bufio.NewReaderSize(nil, 4*MaxLine)}
+func NewCursor(path string, after Position) *Cursor {
+	return &Cursor{path: path, last: after, in: bufio.NewReaderSize(nil, 4*MaxLine)}
 }
 
 // Position returns the place after the record that Next returned last.
 func (c *Cursor) Position() Position { return c.last }
 
 // Close closes the files.
-func (c *Cursor) Close() { closeAll(c.files) }
+func (c *Cursor) Close() { c.files.close() }
 
 // TakeMissed returns what was missed since the last call.
 func (c *Cursor) TakeMissed() (m Missed) {
@@ -116,129 +117,158 @@ func (c *Cursor) TakeMissed() (m Missed) {
 
 // Refresh opens the files that are new, and lets go of those that rotation has deleted. A reader that waits calls it from time to time.
 func (c *Cursor) Refresh() error {
-	if len(c.files) > 0 {
-		newest, err := c.files[len(c.files)-1].Stat()
-		if now, nowErr := os.Stat(c.path); err == nil && nowErr == nil && os.SameFile(newest, now) {
-			return nil
+	isRotated := c.isRotated()
+	if c.AskKeeper != nil && len(c.held.Text) == 0 && (isRotated || time.Now().After(c.askNext)) {
+		if c.held = c.AskKeeper(c.last); len(c.held.Text) == 0 {
+			c.askNext = time.Now().Add(heldEvery)
 		}
+		isRotated = c.isRotated() // the files must have all that precedes the held records
 	}
-	present, err := openRotated(c.path)
+	if !isRotated {
+		return nil
+	}
+	present, err := openFiles(c.path, c.files)
 	if err != nil || len(present) == 0 {
 		return err
 	}
-	slices.Reverse(present)
-	if len(c.files) == 0 {
-		c.begin(present)
-		return nil
+	if len(c.held.Text) == 0 {
+		c.last = c.last.In(present.end())
 	}
-	known := slices.IndexFunc(present, func(f *os.File) bool { return sameFile(f, c.files[len(c.files)-1]) })
-	if known < 0 && !isDeleted(c.files[len(c.files)-1]) { // it was renamed between two looks
-		closeAll(present)
-		return nil
+	if len(c.held.Text) == 0 || c.last < c.held.After {
+		c.countDeleted(present)
 	}
-	c.missed.AndMore = c.missed.AndMore || known < 0 && len(present) >= mostFiles-1
-	closeAll(present[:known+1])
-	c.files = append(c.files, present[known+1:]...)
-	for len(c.files) > 1 && isDeleted(c.files[0]) {
-		c.missed.Lines += c.countUnread()
-		c.leaveFile()
-	}
+	c.files.close()
+	c.files = present
+	c.seek(c.last)
 	return nil
 }
 
-func isDeleted(f *os.File) bool {
+func (c *Cursor) isRotated() bool {
+	if len(c.files) == 0 {
+		return true
+	}
+	newest, err := c.files[len(c.files)-1].Stat()
+	now, nowErr := os.Stat(c.path)
+	return err != nil || nowErr != nil || !os.SameFile(newest, now)
+}
+
+// countDeleted counts the unread lines that the cursor's files have, and the present ones lack.
+func (c *Cursor) countDeleted(present files) {
+	whole := present.whole()
+	if len(whole) == 0 || c.last >= whole[0].start {
+		return
+	}
+	seen := max(c.last, c.files.end())
+	c.missed.AndMore = c.missed.AndMore || present.hasLost(seen)
+	if len(c.files) > 0 && isDeleted(c.files.whole()) {
+		until := min(seen, whole[0].start)
+		if len(c.held.Text) > 0 {
+			until = min(until, c.held.After)
+		}
+		before := c.files.countLines(c.last, until)
+		c.missed.Lines += before - min(before, present.countLines(c.last, until))
+	}
+}
+
+// isDeleted reports whether the oldest of the files is deleted.
+func isDeleted(all files) bool {
 	var st unix.Stat_t
-	return unix.Fstat(int(f.Fd()), &st) == nil && st.Nlink == 0
+	return len(all) > 0 && unix.Fstat(int(all[0].Fd()), &st) == nil && st.Nlink == 0
 }
 
-// begin finds the position among the files of the log.
-func (c *Cursor) begin(files []*os.File) {
-	first := slices.IndexFunc(files, c.last.isIn)
-	offset := c.last.Offset + int64(c.last.Length)
-	if c.skips = first < 0; c.skips {
-		first = 0
-		for first < len(files)-1 && isOlder(files[first+1], 0, c.last.Time) {
-			first++
-		}
-		offset = offsetBefore(files[first], c.last.Time)
-		c.mayHaveGap = len(files) >= mostFiles-1 && first == 0
-	}
-	closeAll(files[:first])
-	c.files = files[first:]
-	c.seek(offset)
-}
-
-// isOlder reports whether the record at an offset is older than t.
-func isOlder(f *os.File, offset int64, t time.Time) bool {
-	text := make([]byte, len(TimeFormat))
-	_, _ = f.ReadAt(text, offset) // what is missing does not parse
-	at, err := time.Parse(TimeFormat, string(text))
-	return err == nil && at.Before(t)
-}
-
-// offsetBefore finds by bisection a record shortly before the first one that is not older than t, or else the beginning of the file.
-func offsetBefore(f *os.File, t time.Time) (low int64) {
-	high, _ := f.Seek(0, io.SeekEnd) // after an error the search is empty
-	window := make([]byte, 2*MaxLine)
-	for high-low > 4*int64(len(window)) {
-		middle := (low + high) / 2
-		n, _ := f.ReadAt(window, middle)
-		if end := bytes.IndexByte(window[:n], '\n'); end >= 0 && isOlder(f, middle+int64(end)+1, t) {
-			low = middle + int64(end) + 1
-		} else {
-			high = middle
-		}
-	}
-	return low
-}
-
-func (c *Cursor) seek(offset int64) {
-	c.next = offset
-	c.in.Reset(io.NewSectionReader(c.files[0], offset, math.MaxInt64-offset))
-}
-
-func (c *Cursor) leaveFile() {
-	c.files[0].Close()
-	c.files = c.files[1:]
-	c.seek(0)
-}
-
-func (c *Cursor) countUnread() (lines uint64) {
-	for {
-		record, err := c.in.ReadSlice('\n')
-		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
+func (all files) countLines(after, until Position) (lines uint64) {
+	c := NewCursor("", after)
+	c.files = all
+	for c.seek(after); ; {
+		record, err := c.nextOnDisk()
+		if err != nil || c.at > until {
 			return lines
 		}
-		if l, ok := Parse(bytes.TrimSuffix(record, []byte("\n"))); ok && l.Stream != 'k' && !l.Cut {
+		if c.at > after && StreamOf(record) != 'k' && record[len(TimeFormat)+2] != '+' {
 			lines++
 		}
 	}
 }
 
-// Next returns the next record of the files that Refresh has found. io.EOF: there is none yet.
-func (c *Cursor) Next() (Line, error) {
-	for len(c.files) > 0 {
-		record, err := c.in.ReadSlice('\n')
+// seek goes to a place shortly before the first record that ends after p.
+func (c *Cursor) seek(p Position) {
+	i := len(c.files) - 1
+	for i > 0 && c.files[i].start > p {
+		i--
+	}
+	c.goTo(i, c.files[i].offsetBefore(p))
+}
+
+func (c *Cursor) goTo(index int, offset int64) {
+	c.index = index
+	c.rewind(offset, c.files[index].positionAt(offset))
+}
+
+func (c *Cursor) rewind(offset int64, at Position) {
+	c.offset, c.at = offset, at
+	c.in.Reset(io.NewSectionReader(c.files[c.index], offset, math.MaxInt64-offset))
+}
+
+// nextOnDisk returns the next line of the files that looks like a record, with its newline. It is valid until the next call.
+func (c *Cursor) nextOnDisk() ([]byte, error) {
+	for offset, at := c.offset, c.at; len(c.files) > 0; {
+		line, err := c.in.ReadSlice('\n')
+		c.offset, c.at = c.offset+int64(len(line)), c.at.advance(line)
+		hasNewer := c.index+1 < len(c.files)
 		switch {
-		case errors.Is(err, io.EOF) && len(c.files) > 1:
-			c.leaveFile()
-			continue
-		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
-			c.seek(c.next) // the record is still being written
-			return Line{}, err
+		case hasNewer && (errors.Is(err, io.EOF) || c.files[c.index].isSpared && c.at > c.files[c.index+1].start): // records are spared before their file is deleted
+			c.goTo(c.index+1, 0)
+			offset, at = c.offset, c.at
+		case errors.Is(err, bufio.ErrBufferFull):
+		case err != nil: // the record is still being written, and a writer takes a mark back if the disk refuses what follows
+			c.rewind(offset, at)
+			return nil, err
+		case StreamOf(line) != 0:
+			return line, nil
 		}
-		offset := c.next
-		c.next += int64(len(record))
+	}
+	return nil, io.EOF
+}
+
+// Next returns the next record that Refresh has found. io.EOF: there is none yet.
+func (c *Cursor) Next() (Line, error) {
+	for {
+		isHeld := len(c.held.Text) > 0 && c.last >= c.held.After
+		var record []byte
+		var end Position
+		if isHeld {
+			record, end = c.nextHeld()
+		} else {
+			var err error
+			record, err = c.nextOnDisk()
+			if end = c.at; len(c.held.Text) > 0 && (err != nil || end > c.held.After) { // what lies between is neither on the disk nor held
+				c.last, c.missed.AndMore = c.held.After, true
+				continue
+			}
+			if err != nil {
+				return Line{}, err
+			}
+		}
 		l, ok := Parse(bytes.TrimSuffix(record, []byte("\n")))
-		if !ok {
-			continue
+		if ok = ok && end > c.last; ok {
+			l.End, c.last = end, end
 		}
-		c.skips = c.skips && !l.Time.After(c.last.Time)
-		c.missed.AndMore = c.missed.AndMore || c.mayHaveGap && !c.skips
-		if c.mayHaveGap = false; !c.skips {
-			c.last = Position{Time: l.Time, Offset: offset, Length: len(record), Sum: crc32.ChecksumIEEE(record)}
+		if isHeld && len(c.held.Text) == 0 { // the files may lack what follows, so the keeper is asked first
+			c.askNext = time.Time{}
+			_ = c.Refresh() // the reader's own call reports an error that lasts
+			if len(c.files) > 0 {
+				c.seek(c.last)
+			}
+		}
+		if ok {
 			return l, nil
 		}
 	}
-	return Line{}, io.EOF
+}
+
+func (c *Cursor) nextHeld() (line []byte, end Position) {
+	n := cmp.Or(bytes.IndexByte(c.held.Text, '\n')+1, len(c.held.Text))
+	line, c.held.Text = c.held.Text[:n], c.held.Text[n:]
+	c.heldAt = c.heldAt.advance(line)
+	return line, c.heldAt
 }

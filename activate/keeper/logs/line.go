@@ -16,6 +16,7 @@ type Line struct {
 	Stream byte      // 'o' stdout, 'e' stderr, 'k' the keeper's own
 	Cut    bool      // the line goes on in the next record of this stream
 	Text   string
+	End    Position // after the record; set by the readers of a log
 }
 
 // String returns the record as it stands in the file, without the newline.
@@ -33,6 +34,15 @@ func Append[T string | []byte](dst []byte, at time.Time, stream byte, cut bool, 
 	dst = append(dst, ' ')
 	dst = append(dst, text...)
 	return append(dst, '\n')
+}
+
+// StreamOf returns the stream of a record with its newline, or 0 for another line. It is much faster than Parse, and checks less.
+func StreamOf(line []byte) byte {
+	const n = len(TimeFormat)
+	if len(line) < n+4 || line[n-1] != 'Z' || line[n] != ' ' {
+		return 0
+	}
+	return line[n+1]
 }
 
 // Parse reads one record without its newline. For a line that is no record (torn by a crash, written by another

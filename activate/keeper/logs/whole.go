@@ -11,7 +11,7 @@ import (
 const MaxWhole = 256 << 10
 
 // Whole joins the records of long lines. A line whose end is missing has Cut set. If followed is set, a partial line
-// that the keeper wrote after a pause, such as a prompt, is yielded at once.
+// that the keeper wrote after a pause, such as a prompt, is yielded at once, and the beginning of a long line is not yielded without its end.
 func Whole(records iter.Seq2[Line, error], followed bool) iter.Seq2[Line, error] {
 	return func(yield func(Line, error) bool) {
 		open := map[byte]*unfinished{} // by stream
@@ -28,6 +28,7 @@ func Whole(records iter.Seq2[Line, error], followed bool) iter.Seq2[Line, error]
 				open[l.Stream] = u
 			}
 			u.text.WriteString(l.Text)
+			u.first.End = l.End
 			waits := followed && len(l.Text) < MaxLine
 			if l.Cut && !waits && u.text.Len() < MaxWhole {
 				continue
@@ -36,6 +37,9 @@ func Whole(records iter.Seq2[Line, error], followed bool) iter.Seq2[Line, error]
 			if !yield(u.line(l.Cut), nil) {
 				return
 			}
+		}
+		if followed { // whoever goes on from here gets these lines whole
+			return
 		}
 		for _, stream := range slices.Sorted(maps.Keys(open)) {
 			if !yield(open[stream].line(true), nil) {

@@ -2,7 +2,8 @@
 //
 // It reads the log files that the keeper writes, so no receiver can hold up a service or its start. The files are the queue: beside each log,
 // .NAME.sent has the receiver and the position up to which it has the lines. A line is lost only if rotation deletes it before it is sent,
-// and is then counted. A connection that breaks, or an agent that is killed, may send the last batch twice.
+// and is then counted. On a full disk, the lines come from the keeper's memory.
+// A connection that breaks, or an agent that is killed, may send the last batch twice.
 package logship
 
 import (
@@ -12,7 +13,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/model/logging"
@@ -36,8 +36,10 @@ type Config struct {
 	Allowed func() rights.Allowed
 	// IsOfCluster reports whether an address belongs to one of the cluster's machines or containers.
 	IsOfCluster func(netip.Addr) bool
-	Warn        func(system, service, text string)
-	Log         *slog.Logger
+	// AskKeeper returns the records after a position that the keeper holds in memory for the log at path.
+	AskKeeper func(path string, after logs.Position) logs.Held
+	Warn      func(system, service, text string)
+	Log       *slog.Logger
 }
 
 // Report says how the sending of one log goes.
@@ -54,13 +56,14 @@ type Shipper struct {
 	ctx     context.Context //nolint:containedctx // senders outlive the calls that add them
 	stop    context.CancelFunc
 
-	mu      sync.Mutex // guards senders, and is taken before a sender's lock
-	senders map[Log]*sender
+	mu        sync.Mutex // guards what follows, and is taken before a sender's lock
+	senders   map[Log]*sender
+	temporary map[Log]bool // those that are still written
 }
 
 // New returns a Shipper that sends nothing yet. The caller must call Close.
 func New(cfg Config) *Shipper {
-	s := &Shipper{cfg: cfg, senders: map[Log]*sender{}}
+	s := &Shipper{cfg: cfg, senders: map[Log]*sender{}, temporary: map[Log]bool{}}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
 }
@@ -72,7 +75,7 @@ func (s *Shipper) Resume() {
 	files, _ := filepath.Glob(filepath.Join(s.cfg.Dir, "*", ".*"+progressSuffix)) // the pattern is valid
 	for _, file := range files {
 		log := Log{filepath.Base(filepath.Dir(file)), strings.TrimSuffix(filepath.Base(file)[1:], progressSuffix)}
-		if p, ok := loadProgress(file); ok && s.senders[log] == nil {
+		if p, ok := loadProgress(file, s.logPath(log)); ok && s.senders[log] == nil {
 			s.start(log, p)
 		}
 	}
@@ -100,11 +103,27 @@ func (s *Shipper) begin(log Log, order Order) {
 	if s.senders[log] != nil || !order.Logging.Driver.Sends() {
 		return
 	}
-	p, ok := loadProgress(s.progressPath(log))
+	p, ok := loadProgress(s.progressPath(log), s.logPath(log))
 	if !ok {
-		p = progress{Order: order, Position: logs.Position{Time: time.Now().Add(-time.Millisecond)}} // a log's times are whole milliseconds
+		p = progress{Order: order, After: logs.End(s.logPath(log))}
 	}
 	s.start(log, p)
+}
+
+// BeginTemporary has a temporary log sent, whatever Update says. After end, the log is sent to its end and deleted.
+func (s *Shipper) BeginTemporary(system string, order Order) (path string, end func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	log := Log{system, logs.TemporaryName()}
+	s.temporary[log] = true
+	s.begin(log, order)
+	return s.logPath(log), func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if delete(s.temporary, log); s.senders[log] != nil {
+			s.senders[log].update(Order{}, false)
+		}
+	}
 }
 
 // Update takes the orders for all logs that an instance on this node writes to. The other logs are sent to their ends.
@@ -115,8 +134,9 @@ func (s *Shipper) Update(orders map[Log]Order) {
 		s.begin(log, order)
 	}
 	for log, sender := range s.senders {
-		order, isWritten := orders[log]
-		sender.update(order, isWritten)
+		if order, isWritten := orders[log]; !s.temporary[log] {
+			sender.update(order, isWritten)
+		}
 	}
 }
 
@@ -126,9 +146,15 @@ func (s *Shipper) Reports() map[Log]Report {
 	defer s.mu.Unlock()
 	all := map[Log]Report{}
 	for log, sender := range s.senders {
-		all[log] = sender.report()
+		if !logs.IsTemporary(log.Name) { // its counts would soon be gone; events tell of its trouble
+			all[log] = sender.report()
+		}
 	}
 	return all
+}
+
+func (s *Shipper) logPath(log Log) string {
+	return logs.Path(filepath.Join(s.cfg.Dir, log.System), log.Name)
 }
 
 func (s *Shipper) progressPath(log Log) string {
@@ -140,7 +166,7 @@ func (s *Shipper) start(log Log, p progress) {
 	if s.ctx.Err() != nil {
 		return
 	}
-	sender := newSender(s.cfg, logs.Path(filepath.Join(s.cfg.Dir, log.System), log.Name), s.progressPath(log), p)
+	sender := newSender(s.cfg, s.logPath(log), s.progressPath(log), p)
 	s.senders[log] = sender
 	s.running.Go(func() {
 		defer sender.close()
@@ -157,6 +183,9 @@ func (s *Shipper) retire(log Log, sender *sender) bool {
 		return false
 	}
 	delete(s.senders, log)
+	if logs.IsTemporary(log.Name) {
+		_ = logs.Remove(s.logPath(log)) // nobody could do more about a failure
+	}
 	removeProgress(s.progressPath(log))
 	return true
 }

@@ -2,7 +2,9 @@ package logship
 
 import (
 	"bufio"
+	"encoding/json"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -45,7 +47,7 @@ func newSite(t *testing.T) *site {
 
 func (s *site) startAgent() {
 	s.shipper = New(Config{Dir: s.dir, Allowed: func() rights.Allowed { return s.allowed }, IsOfCluster: func(netip.Addr) bool { return false },
-		Warn: func(_, _, _ string) {}, Log: slog.New(slog.DiscardHandler)})
+		AskKeeper: func(string, logs.Position) logs.Held { return logs.Held{} }, Warn: func(_, _, _ string) {}, Log: slog.New(slog.DiscardHandler)})
 	s.t.Cleanup(s.shipper.Close)
 	s.shipper.Resume()
 }
@@ -131,7 +133,7 @@ func (s *site) expect(want []string) {
 
 func TestEachLineArrivesOnceAcrossOutagesAndRestarts(t *testing.T) {
 	s := newSite(t)
-	s.append(logs.Append(nil, time.Now().Add(-time.Second), 'o', false, "from before the driver was set"))
+	s.append(logs.Append(nil, time.Now().Add(time.Hour), 'o', false, "from before the driver was set"))
 	s.startAgent()
 	s.deploy("unix://" + s.socket() + "-mistyped")
 	want := s.write(10_000)
@@ -157,7 +159,7 @@ func TestLinesThatRotationDeletesAreCounted(t *testing.T) {
 	s.startAgent()
 	s.deploy("unix://" + s.socket())
 	stalled := s.listen("unix", s.socket())
-	cursor := logs.NewCursor(s.logPath(), logs.Position{Time: time.Now().Add(-time.Second)})
+	cursor := logs.NewCursor(s.logPath(), 0)
 	defer cursor.Close()
 	var last []string
 	for range 12 {
@@ -182,10 +184,29 @@ func TestLinesOfASuccessorWithoutADriverStayOnTheNode(t *testing.T) {
 	s.deploy("unix://" + s.socket())
 	want := s.write(2)
 	s.shipper.Update(map[Log]Order{webLog: {Service: "web"}})
-	s.append(logs.Append(nil, time.Now().Add(time.Second), 'o', false, "private"))
-	s.append(logs.Append(nil, time.Now().Add(-time.Second), 'o', false, "written late"))
+	s.append(logs.Append(nil, time.Now().Add(-time.Hour), 'o', false, "private"))
 	s.serve(s.listen("unix", s.socket()))
-	s.expect(append(want, "written late"))
+	s.expect(want)
+	s.await("the sender is at the end of the log", func() bool { return s.shipper.Reports()[webLog].Sent >= 2 })
+	if sent := s.shipper.Reports()[webLog].Sent; sent != 2 {
+		t.Errorf("%d lines were sent", sent)
+	}
+}
+
+func TestSendingGoesOnWhereTheLastReleaseStopped(t *testing.T) {
+	s := newSite(t)
+	want := s.write(5)
+	driver, err := json.Marshal(state.Logging{Driver: state.LogSyslog, Options: "syslog-address=unix://" + s.socket()})
+	testkit.Check(t, err)
+	for second := range logs.Tail(s.logPath(), 4, 0) {
+		stored := fmt.Sprintf(`{"order":{"service":"web","logging":%s},"position":{"time":%q,"offset":34,"length":34,"sum":%d},"sent":2}`,
+			driver, second.Time.Format(time.RFC3339Nano), crc32.ChecksumIEEE([]byte(second.String()+"\n")))
+		testkit.Check(t, os.WriteFile(filepath.Join(s.dir, "shop", ".web.sent"), []byte(stored), 0o600))
+		break
+	}
+	s.serve(s.listen("unix", s.socket()))
+	s.startAgent()
+	s.expect(want[2:])
 }
 
 func TestNodeConnectsOnlyWhereItAllows(t *testing.T) {

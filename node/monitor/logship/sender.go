@@ -54,7 +54,8 @@ type sender struct {
 }
 
 func newSender(cfg Config, logPath, savedPath string, p progress) *sender {
-	s := &sender{cfg: cfg, logPath: logPath, savedPath: savedPath, progress: p, isChanged: true, cursor: logs.NewCursor(logPath, p.Position)}
+	s := &sender{cfg: cfg, logPath: logPath, savedPath: savedPath, progress: p, isChanged: true, cursor: logs.NewCursor(logPath, p.After)}
+	s.cursor.AskKeeper = func(after logs.Position) logs.Held { return cfg.AskKeeper(logPath, after) }
 	if p.Ended.IsZero() {
 		_ = os.MkdirAll(filepath.Dir(logPath), 0o755) // save tries again, once a start has made the directory
 	}
@@ -83,12 +84,12 @@ func (s *sender) update(order Order, isWritten bool) {
 		if order != p.Order {
 			s.obstacle = nil
 		}
-		p.Order, p.Ended, p.Until = order, time.Time{}, time.Time{}
+		p.Order, p.Ended, p.Last = order, time.Time{}, 0
 	case p.Ended.IsZero():
 		p.Ended = time.Now()
 	}
-	if isWritten && !p.Ended.IsZero() && p.Until.IsZero() {
-		p.Until = time.Now()
+	if isWritten && !p.Ended.IsZero() && p.Last == 0 {
+		p.Last = max(logs.End(s.logPath), 1)
 	}
 	s.isChanged = s.isChanged || *p != before
 }
@@ -144,7 +145,7 @@ func (s *sender) countMissed() {
 // fill reads records into the batch, until it is full or the log has no more.
 func (s *sender) fill() {
 	defer s.countMissed()
-	for until := s.snapshot().Until; !s.batch.isFull(); {
+	for last := s.snapshot().Last; !s.batch.isFull(); {
 		l, err := s.cursor.Next()
 		if err != nil {
 			if !errors.Is(err, io.EOF) {
@@ -152,7 +153,7 @@ func (s *sender) fill() {
 			}
 			return
 		}
-		if until.IsZero() || !l.Time.After(until) {
+		if last == 0 || l.End <= last {
 			s.batch.add(l)
 		}
 	}
@@ -175,7 +176,7 @@ func (s *sender) sendBatch(ctx context.Context) bool {
 	s.batch = batch{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.progress.Position, s.isChanged = position, true
+	s.progress.After, s.isChanged = position, true
 	s.progress.Sent += lines
 	return true
 }
