@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,6 +53,8 @@ type logFile struct {
 	buffered [256]int      // bytes of each stream in buf: none takes the room of another
 	idle     chan struct{} // closed when the writer ends; nil when none runs
 	emptied  chan struct{} // closed when the writer takes buf; nil when nobody waits for that
+	stamp    []byte        // stampAt as text: formatting it for each record would take most of a flood's time
+	stampAt  int64
 	retry    *time.Timer
 	held     heldRecords
 
@@ -110,7 +113,13 @@ func (l *logFile) appendTo(room byte, now time.Time, stream byte, cut bool, text
 	if l.buffered[room]+len(text)+len(logs.TimeFormat)+5 > l.room {
 		return false
 	}
-	l.buf = logs.Append(l.buf, now, stream, cut, text)
+	if l.stamp == nil || now.UnixMilli() != l.stampAt {
+		l.stamp, l.stampAt = now.UTC().AppendFormat(l.stamp[:0], logs.TimeFormat), now.UnixMilli()
+	}
+	if cap(l.buf)-before < 2*logs.MaxLine {
+		l.buf = slices.Grow(l.buf, before) // append grows a large buffer in small steps
+	}
+	l.buf = logs.AppendAfterTime(append(l.buf, l.stamp...), stream, cut, text)
 	l.buffered[room] += len(l.buf) - before
 	l.startWriter()
 	return true

@@ -26,7 +26,11 @@ func (l Line) String() string {
 
 // Append appends one record with its newline. text holds no newline.
 func Append[T string | []byte](dst []byte, at time.Time, stream byte, cut bool, text T) []byte {
-	dst = at.UTC().AppendFormat(dst, TimeFormat)
+	return AppendAfterTime(at.UTC().AppendFormat(dst, TimeFormat), stream, cut, text)
+}
+
+// AppendAfterTime appends the rest of a record to its time.
+func AppendAfterTime[T string | []byte](dst []byte, stream byte, cut bool, text T) []byte {
 	dst = append(dst, ' ', stream)
 	if cut {
 		dst = append(dst, '+')
