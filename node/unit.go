@@ -45,7 +45,6 @@ LimitNOFILE=1048576
 TasksMax=infinity
 OOMScoreAdjust=-500
 ` + noJournalLimit + `
-
 [Install]
 WantedBy=multi-user.target
 `
