@@ -26,7 +26,7 @@ func TestABurstStaysWholeOnASlowerDisk(t *testing.T) {
 		l := newLogFile(logs.Path(dir, "a"))
 		defer l.close()
 		l.write = func(f *os.File, b []byte) (int, error) {
-			time.Sleep(diskPatience / 4) // virtual
+			time.Sleep(diskPatience / 64) // virtual
 			return f.Write(b)
 		}
 		o := newOutput(l)
@@ -43,6 +43,30 @@ func TestABurstStaysWholeOnASlowerDisk(t *testing.T) {
 		}
 		if read != lines {
 			t.Errorf("%d of %d lines", read, lines)
+		}
+	})
+}
+
+func TestAVerySlowDiskHoldsAServiceUpOnce(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		l := newLogFile(logs.Path(dir, "a"))
+		defer l.close()
+		l.write = func(f *os.File, b []byte) (int, error) {
+			time.Sleep(diskPatience / 8) // virtual
+			return f.Write(b)
+		}
+		o, waited := newOutput(l), time.Duration(0)
+		for range 60 {
+			began := time.Now()
+			for range 2000 {
+				o.line(began, 0, false, make([]byte, 1<<10))
+			}
+			waited += time.Since(began)
+			time.Sleep(time.Second) // virtual
+		}
+		if o.finish(time.Hour); waited > 2*diskPatience || o.lost() == 0 {
+			t.Errorf("the service has waited for %v, and %d lines are dropped", waited, o.lost())
 		}
 	})
 }

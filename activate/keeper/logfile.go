@@ -27,7 +27,7 @@ const (
 	// The records that logs.Spare saves get this part of a log's size. They pass through memory, so they have a limit of their own too.
 	sparedPart    = 16
 	maxSparedSize = 8 << 20
-	// diskPatience is how long output waits for a writer that makes no progress. So a slow disk loses no line, and one that hangs stops no service.
+	// diskPatience is how long output waits for the disk to take one buffer. A flood loses no line on an ordinary disk, and a slower one stops no service.
 	diskPatience = 2 * time.Second
 	// diskRetryPause is how soon the records that the disk has refused are offered again.
 	diskRetryPause = time.Second
@@ -42,11 +42,11 @@ type logFile struct {
 	room  int
 	write func(*os.File, []byte) (int, error)
 
-	allowance atomic.Pointer[logs.Allowance] // with its defaults
-	isSent    atomic.Bool                    // a log driver reads it
-	steps     atomic.Uint64                  // grows while the writer makes progress
-	stalledAt atomic.Uint64                  // steps plus 1, when the writer was last found to make none
-	onSettled func()                         // called when a writer ends, and nothing is held in memory; may be nil
+	allowance   atomic.Pointer[logs.Allowance] // with its defaults
+	isSent      atomic.Bool                    // a log driver reads it
+	sparedSteps atomic.Uint64                  // grows during logs.Spare, whose time depends on the size of the log and not on the disk
+	isTooSlow   atomic.Bool                    // the disk has used up diskPatience, and has not written a buffer in less time since
+	onSettled   func()                         // called when a writer ends, and nothing is held in memory; may be nil
 
 	mu       sync.Mutex // guards what follows
 	buf      []byte
@@ -76,10 +76,10 @@ func newLogFile(path string) *logFile {
 
 func (l *logFile) allow(a logs.Allowance) { l.allowance.Store(new(a.WithDefaults())) }
 
-// awaitRoom waits until the writer has taken what a stream has in the buffer. It returns false if the disk hangs.
+// awaitRoom waits until the writer has taken what a stream has in the buffer. It returns false if the disk is too slow.
 func (l *logFile) awaitRoom(stream byte) bool {
-	steps := l.steps.Load()
-	if l.stalledAt.Load() == steps+1 {
+	steps := l.sparedSteps.Load()
+	if l.isTooSlow.Load() {
 		return false
 	}
 	l.mu.Lock()
@@ -95,7 +95,7 @@ func (l *logFile) awaitRoom(stream byte) bool {
 	select {
 	case <-emptied:
 	case <-time.After(diskPatience):
-		l.stalledAt.Store(steps + 1) // without effect if the writer has taken a step meanwhile
+		l.isTooSlow.Store(l.sparedSteps.Load() == steps)
 	}
 	return true
 }
@@ -151,7 +151,10 @@ func (l *logFile) run(done chan struct{}) {
 			l.emptied = nil
 		}
 		l.mu.Unlock()
-		l.writeHeld()
+		began := time.Now()
+		if l.writeHeld(); time.Since(began) < diskPatience {
+			l.isTooSlow.Store(false)
+		}
 		l.mu.Lock()
 	}
 	isHolding := l.held.size > 0
@@ -174,7 +177,7 @@ func (l *logFile) run(done chan struct{}) {
 
 // writeHeld writes the held records until the disk refuses one, and lets go of those that are no longer needed.
 func (l *logFile) writeHeld() {
-	for err := error(nil); ; l.steps.Add(1) {
+	for err := error(nil); ; {
 		size := l.allowance.Load().Size
 		if l.inReserve() {
 			size, l.shortAt = min(size, reserveLogSize), time.Now()
@@ -285,7 +288,7 @@ func (l *logFile) rotate(spared int64) error {
 		flooding = 'e'
 	}
 	l.lead = 0
-	_ = logs.Spare(l.path, flooding, spared, func() { l.steps.Add(1) }) // on a full disk, the new records come first
+	_ = logs.Spare(l.path, flooding, spared, func() { l.sparedSteps.Add(1) }) // on a full disk, the new records come first
 	for i := l.files - 1; i >= 1; i-- {
 		err := os.Rename(logs.Rotated(l.path, i-1), logs.Rotated(l.path, i))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -202,7 +202,7 @@ func (o *output) flushNote(now time.Time, i int) bool {
 	if s.pending == 0 {
 		return true
 	}
-	why := "the disk does not answer"
+	why := "the disk is too slow"
 	if a := o.log.allowance.Load(); a.LimitsRate() {
 		why = fmt.Sprintf("more than %d a second after a burst of %d (isonomia agent --service-log-rate, --service-log-burst), or %s", a.Rate, a.Burst, why)
 	}

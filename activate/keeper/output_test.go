@@ -316,8 +316,8 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// Lines that a hanging disk cannot take are dropped and counted, and memory stays bounded.
-func TestHangingDiskDropsAndCounts(t *testing.T) {
+// Lines that a slow disk cannot take are dropped and counted, and memory stays bounded.
+func TestSlowDiskDropsAndCounts(t *testing.T) {
 	t.Parallel()
 	l := smallLog(t, 1<<30, 3)
 	hold := make(chan struct{})

@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // LogStarts says where the lines of containers begin in one log. It is stored beside that log.
@@ -68,7 +69,7 @@ func layerCreated(dir paths, name string) (at time.Time, exists bool) {
 
 // recordLogStart comes before the start that creates a container's layer. A failure stops no start: isonomia logs then shows older lines too.
 func (i *instances) recordLogStart(_ context.Context, s *state.State, r state.Instance) error {
-	if !isOfCompose(s, r.InstanceSpec) {
+	if !types.Runs(r.Spec.Type) || !isOfCompose(s, r.InstanceSpec) {
 		return nil
 	}
 	path, name := logs.Path(LogDir(i.cfg.Dir, r.System), LogName(s, r.InstanceSpec)), diff.LayerDirName(r.InstanceSpec)
