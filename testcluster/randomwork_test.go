@@ -272,6 +272,7 @@ func (d *randomDriver) rebootDrained(n *Node, drain Result) error {
 		}
 	}
 	n.PowerOn()
+	err = errors.Join(err, Poll(settleTimeout, func() error { return d.run(d.c.WaitLeader(), d.home, "drain", "--undo", n.Name).Failure() }))
 	d.c.AwaitMembers(len(d.c.nodes))
 	d.c.WaitLeader()
 	return err

@@ -11,9 +11,6 @@ type SavedBeforeCommand struct {
 	Saved   SavedData `cbor:"2,keyasint"`
 }
 
-// maxSavedBeforeCommands limits these snapshots of one volume, because an image that is only tried is never deployed.
-const maxSavedBeforeCommands = 3
-
 // SnapshotBeforeCommand returns the oldest snapshot of a component's present data from before a command in one of the packages.
 func (s *State) SnapshotBeforeCommand(component string, packages ...string) (Snapshot, bool) {
 	system, service, _ := SplitCustodyKey(component)

@@ -37,6 +37,9 @@ const (
 	MaxStrays      = 20    // stray snapshots of one component; more are refused
 	MaxAmounts     = 1024  // of one drill; more are refused
 
+	MaxCommandEnds         = 16 // ends of one-off commands that a system keeps: so many that their callers have seen, and so many others
+	maxSavedBeforeCommands = 3  // snapshots of one volume that wait for the deployment of an image, which may never come
+
 	MaxSecrets        = 100000          // more are refused
 	MaxSecretVersions = MaxIntents + 20 // of one secret that are remembered: enough for a rollback to any deployment
 	MaxSecret         = 32 << 10        // bytes of a value

@@ -41,9 +41,6 @@ type CommandEnd struct {
 	WasSeen bool `cbor:"6,keyasint,omitempty"`
 }
 
-// MaxCommandEnds is how many ends of one-off commands a system keeps, of those that their callers have seen and of the others.
-const MaxCommandEnds = 16
-
 // BeginOneOff is the command that records a one-off container. Since Version 25.
 type BeginOneOff struct {
 	OneOff OneOff `cbor:"1,keyasint"`
@@ -116,6 +113,8 @@ func (t *tx) beginOneOff(c BeginOneOff) Result {
 	case !t.s.IsMember(o.Node):
 		return refuse(ErrStale, "node %s is not a member", t.s.NodeName(o.Node))
 	case t.s.OneOffs.Has(o.Key): // a retry
+	case t.s.Tasks.At(o.System).IsCopying():
+		return refuse(ErrGate, "no command can run while the system's host paths are being imported")
 	case open >= MaxOneOffs:
 		return refuse(ErrLimit, "a system can run at most %d one-off commands at one time", MaxOneOffs)
 	case !reserveOwnerOfHostPaths(t.s, o.InstanceSpec):

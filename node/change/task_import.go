@@ -22,6 +22,9 @@ import (
 
 // acceptImport records a deployment whose plan was approved with the files still to come.
 func (n *Deployer) acceptImport(ctx context.Context, s *state.State, system string, req Submission, record []state.Command) (api.DeployReply, error) {
+	for o := range s.Commands(system) { // it could write what the copy misses
+		return api.DeployReply{}, commandInTheWay(s, o)
+	}
 	var writers []string
 	for _, from := range req.HostPaths {
 		writers = append(writers, plan.WritersOfHostPath(s, system, from.Path)...)
@@ -111,6 +114,13 @@ func (n *Tasks) copyWhileStopped(ctx context.Context, system string, k state.Tas
 		if err := n.adjustForImport(ctx, system, k, state.KindStop, k.Import.Stops); err != nil {
 			return err
 		}
+	}
+	_, err := n.await(ctx, func(s *state.State) bool { // a failure of another service ends the wait for the outcome early
+		isAlive := func(r state.Instance) bool { return r.Phase.Alive() && slices.Contains(k.Import.Stops, r.Service) }
+		return !slices.ContainsFunc(s.SystemInstances(system), isAlive)
+	})
+	if err != nil {
+		return err
 	}
 	defer n.copying.Delete(system)
 	for _, from := range req.HostPaths {

@@ -89,18 +89,23 @@ const launchTimeout = 5 * time.Second
 const recordCommandTimeout = 2 * time.Second
 
 // recordCommandIn records a command that runs in a copy of a deployed instance, and returns its key in State.OneOffs, or "" if that is impossible now.
-func (n *sessions) recordCommandIn(ctx context.Context, template state.Instance, entrypointWords int) string {
+func (n *sessions) recordCommandIn(ctx context.Context, template state.Instance, entrypointWords int) (string, error) {
 	if !n.cluster.State().IsUpgraded() || !types.Runs(template.Spec.Type) {
-		return ""
+		return "", nil
 	}
 	o := state.OneOff{Template: template.Key, EntrypointWords: entrypointWords, By: access.Asker(ctx, ""), Since: time.Now().UTC()}
 	o.InstanceSpec = state.InstanceSpec{Key: change.OneOffKey(template.Key), System: template.System, Service: template.Service, Node: template.Node, DependsOn: template.DependsOn}
 	ctx, cancel := context.WithTimeout(ctx, n.cluster.Raft.CommitTimeout(recordCommandTimeout))
 	defer cancel()
-	if n.cluster.Propose(ctx, state.BeginOneOff{OneOff: o}) != nil {
-		return ""
+	res, err := n.cluster.Raft.Propose(ctx, state.BeginOneOff{OneOff: o})
+	switch {
+	case err != nil:
+		return "", nil
+	case res[0].Err() != nil:
+		return "", cluster.AsError(res[0].Err())
 	}
-	return o.Key
+	n.cluster.AwaitIndex(ctx, res[0].Index)
+	return o.Key, nil
 }
 
 // postOneOffCommand serves "isonomia run" in a fresh instance of a service.
@@ -112,7 +117,9 @@ func (n *sessions) postOneOffCommand(w http.ResponseWriter, r *http.Request, req
 	case len(req.Command) == 0 && req.NoEntrypoint:
 		return &api.Error{Code: api.CodeUsage, Message: "the command is missing"}
 	case req.ID == "" && access.Node(r.Context()) == "":
-		req.ID = n.recordCommandIn(r.Context(), inst, entrypointWords)
+		if req.ID, err = n.recordCommandIn(r.Context(), inst, entrypointWords); err != nil {
+			return err
+		}
 		body = mustJSON(req)
 	}
 	if inst.Node != n.cluster.Self {

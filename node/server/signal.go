@@ -122,11 +122,9 @@ func (n *Server) awaitKilled(ctx context.Context, keys []string) error {
 }
 
 func (n *Server) handleSignal(ctx context.Context, order signalOrder) (bool, error) {
-	if order.Signal == syscall.SIGKILL && n.cfg.Agent.EndOneOff(order.Instance, order.By) {
-		return true, nil
-	}
 	if oneOff := n.cfg.Agent.RunningOneOff(order.Instance); oneOff != nil {
-		return oneOff.Signal(order.Signal, n.cluster.State().OneOffs.At(order.Instance).Spec.Launch.Container.Init), nil
+		isSent := oneOff.Signal(order.Signal, n.cluster.State().OneOffs.At(order.Instance).Spec.Launch.Container.Init)
+		return isSent || order.Signal == syscall.SIGKILL && n.cfg.Agent.EndOneOff(order.Instance, order.By), nil // only a container takes other signals
 	}
 	r, ok := n.cluster.State().Instances.Get(order.Instance)
 	if !ok || r.Node != n.cluster.Self {
