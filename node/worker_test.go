@@ -129,6 +129,7 @@ func TestRights(t *testing.T) {
 		"GET /v1/openapi.json": true, "GET /v1/transfers": true, "GET /v1/entrance": true, "GET /v1/copies": true, "GET /v1/images": true, "POST /v1/compose": true, "POST /v1/sequence": true} // which look again
 	// It only wakes the loop by which the node announces its own settings anyway, and node allow must work on a worker too.
 	may["POST /v1/permissions/announce"] = true
+	may["POST /v1/deploy/stamp"] = true // it writes nothing, and only the order of stamps counts
 	n := server.New(server.Config{Cluster: &cluster.Client{}})
 	for needs, routes := range n.Routes() {
 		for pattern := range routes {

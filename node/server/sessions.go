@@ -73,7 +73,7 @@ func (n *sessions) liveInstance(ctx context.Context, req api.ExecRequest, choose
 	return n.cluster.LiveInstance(ctx, req.System, req.Service, func(s *state.State) (state.Instance, error) { return choose(s, n.cluster.Self, req) })
 }
 
-// awaitFailover keeps a one-off command away from a node that has just died. The caller chooses the instance, and reports what is wrong with it.
+// awaitFailover waits while a service leaves a node that has just died. The caller chooses the instance, and reports what is wrong with it.
 func (n *sessions) awaitFailover(ctx context.Context, req api.ExecRequest) {
 	_, _ = n.liveInstance(ctx, req, oneOffTemplateInstance)
 }

@@ -37,6 +37,11 @@ func (n *Server) postSignal(ctx context.Context, req api.SignalRequest) ([]api.S
 	if signal == 0 {
 		return nil, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.40q is not a signal", req.Signal), Hint: "Write a name such as HUP, or a number such as 9."}
 	}
+	for _, r := range state.PendingReplacements(n.cluster.State(), cluster.SystemOf(req.System)) {
+		if slices.Contains(req.Services, r.Service) && r.Phase != state.Starting { // the program is about to run again, and would miss the signal
+			n.sessions.awaitFailover(ctx, api.ExecRequest{System: r.System, Service: r.Service})
+		}
+	}
 	s := n.cluster.State() // not the leader's, because a runaway program must also be ended without a quorum
 	targets, err := instancesToSignal(s, cluster.SystemOf(req.System), req.Services)
 	if err != nil {
