@@ -15,7 +15,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 	"github.com/isonomia-mesh/isonomia/node/client"
 	"github.com/isonomia-mesh/isonomia/node/client/compose"
-	"github.com/isonomia-mesh/isonomia/node/client/phrase"
 )
 
 // errNothingToUndeploy means that none of the services that down is about is deployed.
@@ -274,7 +273,7 @@ func (op *operation) deleteRetainedData(ctx context.Context, services []string) 
 	if op.deleted = gc.States; !op.json {
 		op.showGC(op.out, gc)
 	}
-	if err := phrase.NotDeleted(gc); err != nil && !op.dryRun {
+	if err := gc.Failure(); err != nil && !op.dryRun {
 		return err
 	}
 	return op.result(api.DeployReply{System: op.req.System, Unchanged: true}, "", "")

@@ -2,10 +2,9 @@ package cli
 
 import (
 	"encoding/json"
-	"io"
 	"net/http"
+	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -51,18 +50,10 @@ func TestDownMergesWithAnotherDeployment(t *testing.T) {
 	t.Run("it deletes the data of the newer deployment", func(t *testing.T) {
 		t.Parallel()
 		n := newNodeThatIsOvertaken(t, before, after)
-		var lastSteps atomic.Value
-		n.mux.HandleFunc("POST /v1/sequence", func(w http.ResponseWriter, r *http.Request) {
-			steps, _ := io.ReadAll(r.Body)
-			failure := api.Error{Code: api.CodeDenied}
-			if isFirst := lastSteps.Swap(string(steps)) == nil; isFirst {
-				failure.Code = api.CodeOutdated
-			}
-			_ = json.NewEncoder(w).Encode(api.StepResult{Failure: &failure})
-		})
+		n.answer("POST /v1/gc", api.GC{})
 		got := invoke(t, n.fakeNode, strings.Fields("down -p shop --volumes --yes"))
-		if steps, _ := lastSteps.Load().(string); !strings.Contains(steps, `"new"`) || strings.Contains(steps, `"old"`) {
-			t.Errorf("the last request was %s; %s", steps, got.err)
+		if p := n.proposals; len(p) != 2 || p[1].Deletes == nil || !slices.Equal(p[1].Deletes.Services, []string{"new", "web"}) {
+			t.Errorf("proposals: %+v; %s", p, got.err)
 		}
 	})
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/client/phrase"
 )
 
 // collection is one run of gc: a dry run, confirmation, deletion.
@@ -109,7 +108,7 @@ func (g *collection) done(gc api.GC, nothing string) error {
 	} else if g.showGC(g.out, gc); nothing != "" {
 		g.sayf("%s", nothing)
 	}
-	return phrase.NotDeleted(gc)
+	return gc.Failure()
 }
 
 var packageKinds = map[api.PackageKind]string{api.PackageBuilt: "build output", api.PackageUnpacked: "unpacked copy", api.PackageFragments: "fragments of packages"}

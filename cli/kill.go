@@ -47,7 +47,7 @@ func newKillCommand(c *console) *cobra.Command {
 	systemFlag(cmd, &op.req.System)
 	cmd.Flags().StringVarP(&req.Signal, "signal", "s", "SIGKILL", "the `SIGNAL` to send, by name or number")
 	cmd.Flags().BoolVar(&withOrphans, "remove-orphans", false, "if you name no service, include those that are not in the Compose files")
-	cmd.Flags().BoolVar(&onlyOneOffs, "one-off", false, "signal only the commands of isonomia run, and not the services themselves")
+	cmd.Flags().BoolVar(&onlyOneOffs, "one-off", false, "signal only the one-off commands, and not the services themselves")
 	return cmd
 }
 

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"time"
 )
@@ -34,6 +35,26 @@ type GC struct {
 	Packages []CollectedPackages `json:"packages"` // by node
 	Kept     []KeptCopy          `json:"kept,omitempty"`
 	Logs     []CollectedLog      `json:"logs,omitempty"`
+}
+
+// Failure returns an error for the first service data, log or package that gc could not delete.
+func (gc GC) Failure() error {
+	for _, s := range gc.States {
+		if s.Error != "" {
+			return &Error{Code: CodeFailed, Message: fmt.Sprintf("the data of %s on %s was not deleted: %s", s.Service, s.Node, s.Error), Hint: "To try again, repeat the command."}
+		}
+	}
+	for _, l := range gc.Logs {
+		if l.Error != "" {
+			return &Error{Code: CodeFailed, Message: fmt.Sprintf("the log of %s on %s was not deleted: %s", l.Service, l.Node, l.Error), Hint: "To try again: isonomia gc"}
+		}
+	}
+	for _, n := range gc.Packages {
+		if n.Error != "" {
+			return &Error{Code: CodeFailed, Message: fmt.Sprintf("the unused packages on %s were not deleted: %s", n.Node, n.Error), Hint: "To try again: isonomia gc"}
+		}
+	}
+	return nil
 }
 
 // CollectedLog is the log that a service, or a replica of it, has left on a node where it no longer runs.

@@ -12,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
-	"github.com/isonomia-mesh/isonomia/node/client/phrase"
 	"github.com/isonomia-mesh/isonomia/node/cluster"
 	"github.com/isonomia-mesh/isonomia/node/rpc"
 	"github.com/isonomia-mesh/isonomia/node/security/access"
@@ -97,7 +96,7 @@ func (n *Tasks) delete(ctx context.Context, system string, k state.Task) error {
 	}
 	done, err := n.Collect(ctx, api.GCRequest{System: system, Services: k.Deletion.Services, Undeployed: true, KeepsSystem: k.Deletion.KeepsSystem})
 	n.deleted.Store(system, deletionResult{k.ID, done})
-	return cmp.Or(err, phrase.NotDeleted(done))
+	return cmp.Or(err, done.Failure())
 }
 
 // await returns the first State of this node for which done holds.
@@ -139,7 +138,7 @@ func (n *Tasks) Delete(ctx context.Context, req api.GCRequest) (api.GC, error) {
 	}
 	done, err := rpc.OnLeader(ctx, callDeleted, n.Cluster.All, [2]string{system, id}, n.resultOfDeletion)
 	switch k := s.Tasks.At(system); {
-	case k.ID == id && k.Failure != nil && phrase.NotDeleted(done) == nil:
+	case k.ID == id && k.Failure != nil && done.Failure() == nil:
 		return done, errorOfTask(k)
 	case k.ID != id && err != nil:
 		return done, &api.Error{Code: api.CodeNotFound, Message: "the result of this deletion is no longer known", Hint: "See isonomia history and isonomia volumes."}

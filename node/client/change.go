@@ -351,10 +351,7 @@ func (c *Client) Abort(ctx context.Context, system string) (*Deployment, error) 
 	if err != nil {
 		return nil, err
 	}
-	status, err := c.API.Status(ctx, system, true)
-	if err != nil {
-		return nil, err
-	}
+	status, _ := c.API.Status(ctx, system, true) // without it, a running deployment can still be aborted
 	entries = slices.DeleteFunc(entries, func(e api.HistoryEntry) bool { return e.Outcome != api.OutcomeRunning })
 	if len(entries) == 0 && !status.Importing {
 		return nil, &api.Error{Code: api.CodeConflict, Where: system, Message: "no deployment of system " + system + " is under way",

@@ -78,7 +78,7 @@ func (c *Client) awaitDataDeletion(ctx context.Context, d *Deployment) (*api.GC,
 	case err != nil:
 		return nil, cmp.Or(ctx.Err(), amendError(err, "", "everything is stopped; to delete the data, run the command again"))
 	}
-	return &gc, phrase.NotDeleted(gc)
+	return &gc, gc.Failure()
 }
 
 // awaitEndOfTask waits until the cluster has done the rest of a command, such as starting the services that an import has stopped.

@@ -26,23 +26,3 @@ func NotRunning(s api.Status, now time.Time) (lines []string) {
 	}
 	return lines
 }
-
-// NotDeleted returns an error for the first service data, log or package that gc could not delete.
-func NotDeleted(gc api.GC) error {
-	for _, s := range gc.States {
-		if s.Error != "" {
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the data of %s on %s was not deleted: %s", s.Service, s.Node, s.Error), Hint: "To try again, repeat the command."}
-		}
-	}
-	for _, l := range gc.Logs {
-		if l.Error != "" {
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the log of %s on %s was not deleted: %s", l.Service, l.Node, l.Error), Hint: "To try again: isonomia gc"}
-		}
-	}
-	for _, n := range gc.Packages {
-		if n.Error != "" {
-			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the unused packages on %s were not deleted: %s", n.Node, n.Error), Hint: "To try again: isonomia gc"}
-		}
-	}
-	return nil
-}
