@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -49,8 +48,11 @@ func (i *instances) noteDetached(in activate.Instance, o *oneOffCommand, index u
 		note.Writes = append(note.Writes, name.service)
 	}
 	text, err := json.Marshal(note)
+	if err != nil {
+		return nil, err
+	}
 	dir := i.dir.detached(in.ID)
-	if err = cmp.Or(err, os.MkdirAll(dir, 0o700)); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	if err := durable.WriteFile(filepath.Join(dir, detachedNoteFile), text, 0o600); err != nil {
@@ -130,7 +132,11 @@ func (a *Agent) followDetached(ctx context.Context, note detachedNote) (processI
 
 // stopOneOff removes what is left of a command on this node.
 func (i *instances) stopOneOff(ctx context.Context, in activate.Instance, o *oneOffCommand) {
-	if err := errors.Join(i.oneOffs.programs.Stop(context.WithoutCancel(ctx), in), os.RemoveAll(i.dir.detached(in.ID))); err != nil {
+	err := i.oneOffs.programs.Stop(context.WithoutCancel(ctx), in)
+	if err == nil {
+		err = os.RemoveAll(i.dir.detached(in.ID))
+	}
+	if err != nil {
 		i.cfg.Log.Warn("cannot stop the temporary instance of a one-off command", "service", in.Service, "err", err)
 	}
 	i.oneOffs.remove(o)
