@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -25,16 +26,20 @@ type drainProgress struct {
 	staying []string // describes the replicas on the node that cannot be replaced
 
 	moves        map[[2]string]bool   // the systems and services that the plans move
+	restarts     map[[2]string]bool   // those that they restart
 	lastUnderWay map[string]time.Time // by system: see arriving
+	lastAsked    time.Time            // see isUndone
 }
 
 func newDrainProgress(node string, plans []api.Plan) *drainProgress {
-	d := &drainProgress{node: node, several: len(plans) > 1, moves: map[[2]string]bool{}, lastUnderWay: map[string]time.Time{}}
+	d := &drainProgress{node: node, several: len(plans) > 1, moves: map[[2]string]bool{}, restarts: map[[2]string]bool{}, lastUnderWay: map[string]time.Time{}, lastAsked: time.Now()}
 	for _, p := range plans {
 		d.systems = append(d.systems, p.System)
 		for _, c := range p.Changes {
 			if c.Action == string(diff.ActMove) {
 				d.moves[[2]string{p.System, c.Service}] = true
+			} else if c.Action == string(diff.ActRestart) {
+				d.restarts[[2]string{p.System, c.Service}] = true
 			}
 		}
 	}
@@ -71,34 +76,42 @@ func (d *drainProgress) look(ctx context.Context, client *api.Client) (left []st
 	return left, nil
 }
 
-// failedMove returns an error if a service has failed on its new node even when it was tried again, which happens only if no other node is left.
+// failedMove returns an error if a service has failed on its new node, and can neither go on nor back.
 func (d *drainProgress) failedMove(status api.Status) error {
 	for _, i := range status.Instances {
-		if i.Node == d.node || i.Phase != api.PhaseFailed || !i.Retried || i.Obsolete {
+		if i.Node == d.node || i.Phase != api.PhaseFailed || i.MovingFrom != "" && !i.Retried || i.Obsolete {
 			continue
 		}
 		// A repeated drain plans no move, because the move has begun already.
 		isLeaving := func(old api.Instance) bool { return old.Service == i.Service && old.Node == d.node && old.Obsolete }
 		if d.moves[[2]string{status.System, i.Service}] || slices.ContainsFunc(status.Instances, isLeaving) {
 			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("%s of system %s cannot move to %s: %s", cmp.Or(i.Label, i.Service), status.System, i.Node, i.Reason),
-				Hint: fmt.Sprintf("The move is retried until you mend that. To keep the service on %[1]s: isonomia drain --undo %[1]s", d.node)}
+				Hint: fmt.Sprintf("Do not reboot %[1]s yet; see isonomia status. To allow services on %[1]s again: isonomia drain --undo %[1]s", d.node)}
 		}
 	}
 	return nil
 }
 
-// arrivalPatience is how long a drain waits for a service that has left the node, and whose new node does not begin to restore or start it.
+// arrivalPatience is how long a drain waits for an instance that nothing is known to replace, and whose node does not begin to restore or start it.
 const arrivalPatience = 5 * time.Second
 
-// arriving returns the services of a system that have left the node, and are about to run on another one. The user may switch the node off as soon
-// as the drain has ended, and expects them to answer by then.
+// arriving returns the services of a system that the drain has moved or restarted, and that are not healthy yet. The user may switch the node off
+// as soon as the drain has ended, and expects them to answer by then.
 func (d *drainProgress) arriving(system string, status api.Status) (services []string) {
 	isUnderWay := false
 	for _, i := range status.Instances {
+		name, isMoving := [2]string{system, i.Service}, i.MovingFrom == d.node
 		isBusy := i.Phase == api.PhaseRestoring || i.Phase == api.PhaseStarting
-		if d.moves[[2]string{system, i.Service}] && (isBusy || i.Phase == api.PhasePrepared || i.Phase == api.PhaseRestored) {
-			services, isUnderWay = append(services, fmt.Sprintf("%s (moving to %s)", cmp.Or(i.Label, i.Service), i.Node)), isUnderWay || isBusy
+		isComing := isBusy || i.Phase == api.PhasePlanned || i.Phase == api.PhasePrepared || i.Phase == api.PhaseRestored
+		switch {
+		case isMoving || isComing && d.moves[name]:
+			services = append(services, fmt.Sprintf("%s (moving to %s)", cmp.Or(i.Label, i.Service), i.Node))
+		case isComing && d.restarts[name]:
+			services = append(services, fmt.Sprintf("%s (restarting on %s)", cmp.Or(i.Label, i.Service), i.Node))
+		default:
+			continue
 		}
+		isUnderWay = isUnderWay || isBusy || isMoving
 	}
 	if isUnderWay || d.lastUnderWay[system].IsZero() {
 		d.lastUnderWay[system] = time.Now()
@@ -133,4 +146,36 @@ func instancesOn(status api.Status, node string) (left, staying []string) {
 	}
 	slices.Sort(left)
 	return slices.Compact(left), staying
+}
+
+// isUndone reports whether the node is known to accept services again. It asks once a second, because the answer involves all nodes.
+func (d *drainProgress) isUndone(ctx context.Context, client *api.Client) bool {
+	if time.Since(d.lastAsked) < time.Second {
+		return false
+	}
+	defer func() { d.lastAsked = time.Now() }()
+	all, _ := client.Members(ctx) // without an answer, the next look asks again
+	return slices.ContainsFunc(all.Members, func(m api.Member) bool { return m.Name == d.node && m.Drain == nil && m.Status == "alive" })
+}
+
+// whyDrainIsUndone returns the error of a drain that has been undone. If the cluster has done that, it first waits for the services that go back.
+func whyDrainIsUndone(ctx context.Context, client *api.Client, node string, plans []api.Plan) error {
+	for _, p := range plans {
+		status, _ := client.Status(ctx, p.System, false) // without an answer, the error lacks only its reason
+		i := slices.IndexFunc(status.FailedDrains, func(f api.FailedDrain) bool { return f.Node == node })
+		if i < 0 {
+			continue
+		}
+		reason := status.FailedDrains[i].Reason
+		isComingBack := func(i api.Instance) bool {
+			return i.MovingFrom == node && i.Phase != api.PhaseLost && (i.Phase != api.PhaseFailed || i.Node != node && !i.Retried)
+		}
+		for ctx.Err() == nil && slices.ContainsFunc(status.Instances, isComingBack) {
+			wait.For(ctx, firstPollInterval)
+			status, _ = client.Status(ctx, p.System, false)
+		}
+		return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the drain of %s has failed, and is undone: in system %s, %s", node, p.System, reason),
+			Hint: fmt.Sprintf("Do not reboot %s yet. See isonomia status and isonomia logs. Mend the cause, or stop that service, and drain the node again.", node)}
+	}
+	return &api.Error{Code: api.CodeAborted, Message: fmt.Sprintf("node %s is no longer being drained", node)}
 }

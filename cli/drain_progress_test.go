@@ -15,7 +15,8 @@ func TestRepeatedDrainEndsIfItsMoveHasFailed(t *testing.T) {
 		ends     bool
 	}{
 		"no other node is left":  {api.Instance{Service: "db", Node: "n2", Phase: api.PhaseFailed, Retried: true}, true},
-		"it is not yet retried":  {api.Instance{Service: "db", Node: "n2", Phase: api.PhaseFailed}, false},
+		"it is not yet retried":  {api.Instance{Service: "db", Node: "n2", Phase: api.PhaseFailed, MovingFrom: "n1"}, false},
+		"it runs only once":      {api.Instance{Service: "db", Node: "n2", Phase: api.PhaseFailed}, true},
 		"it is being restored":   {api.Instance{Service: "db", Node: "n2", Phase: api.PhaseRestoring, Retried: true}, false},
 		"another service failed": {api.Instance{Service: "web", Node: "n2", Phase: api.PhaseFailed, Retried: true}, false},
 	} {

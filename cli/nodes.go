@@ -83,7 +83,8 @@ func newDrainCommand(c *console) *cobra.Command {
 		Use:   "drain NODE",
 		Short: "Move all services away from a node",
 		Long: "Move all services and their data away from a node, for example before maintenance, and wait until they run elsewhere.\n" +
-			"Services that cannot run on any other node are stopped. The command first shows what would happen.\n\n" +
+			"Services that may not run on any other node are stopped. The command first shows what would happen.\n" +
+			"If a service becomes healthy on no other node, the service goes back, and the drain is undone and fails.\n\n" +
 			"No service is placed on the node again until you run isonomia drain --undo NODE.",
 		Example:           "  isonomia drain n2\n  isonomia drain n2 --dry-run\n  isonomia drain n2 --undo",
 		Args:              between(1, 1),
@@ -175,6 +176,7 @@ func (d *drain) drainAndLeave(ctx context.Context, client *api.Client, node stri
 		return done, err
 	}
 	defer gone()
+	uncancelled := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	req := api.DrainRequest{Node: node}
@@ -191,6 +193,9 @@ func (d *drain) drainAndLeave(ctx context.Context, client *api.Client, node stri
 	if err := sequence.Next(&done); err == nil || api.CodeOf(err) == api.CodeAborted {
 		cancel()
 		<-followed //nolint:errcheck // it was just cancelled
+		if err != nil {
+			err = whyDrainIsUndone(uncancelled, client, node, plans)
+		}
 		return done, err
 	}
 	return done, <-followed
@@ -268,6 +273,9 @@ func (d *drain) await(ctx context.Context, client *api.Client, node string, plan
 		if err == nil && len(left) == 0 {
 			d.staying = progress.staying
 			return nil
+		}
+		if err == nil && progress.isUndone(ctx, client) {
+			return whyDrainIsUndone(ctx, client, node, plans)
 		}
 		if now := strings.Join(left, ", "); err == nil {
 			if !said[now] {

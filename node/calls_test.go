@@ -48,6 +48,8 @@ func tryCallsAsWorker(ctx context.Context, t *testing.T, worker, manager *testNo
 		"/deposited-objects": {denied, "\xa0"},
 		"/drill-objects":     {denied, "{}"},
 		"/warm":              {denied, `["default","theirs","process"]`},
+		"/own-files":         {denied, service},
+		"/own-files/survey":  {denied, service},
 		"/ahead":             {denied, service},
 		"/cut":               {denied, service},
 		"/progress":          {denied, service},

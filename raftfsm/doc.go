@@ -124,7 +124,7 @@
 //	28 certificates 29 replication   30 entrances     31 arrivals
 //	32 addresses    33 dns-records  34 losses        35 known-ports
 //	36 mounts       37 one-offs      38 previews      39 data-records
-//	40 command-ends 41 tasks         42 requests
+//	40 command-ends 41 tasks         42 requests      43 own-files
 //
 // # Forwarded proposal, and its reply
 //

@@ -63,3 +63,22 @@ func TestContainerKeepsItsFiles_Long(t *testing.T) {
 	says(t, shop.cli("start", "new"), ExitDone)
 	shop.prints("new", "cat /cache/early", "first")
 }
+
+func TestContainerMovesWithItsFiles_Long(t *testing.T) {
+	needs(t, "/usr/*bin/runc", "/bin/busybox")
+	shop := newComposeProject(t, real(t, 2).Node(0), "shop")
+	on := func(nodes string) string {
+		return strings.Replace(composeService("blog", "nodes: ["+nodes+"]", ""), "exec httpd", "test ! -e /not-on-$$ISONOMIA_NODE && exec httpd", 1)
+	}
+	deployed(t, shop.up(on("n1")))
+	shop.prints("blog", "echo one >/accounts; busybox rm /etc/passwd", "")
+	deployed(t, shop.up(on("n1, n2")))
+	says(t, cli(t, shop.node, "drain", "--yes", "n1"), ExitDone, "Nothing is left on n1")
+	shop.prints("blog", "test ! -e /etc/passwd && echo two >>/accounts; echo >/not-on-n1; cat /accounts", "one two")
+
+	deployed(t, cli(t, shop.node, "drain", "--undo", "n1"))
+	says(t, cli(t, shop.node, "drain", "--yes", "n2"), ExitFailed, "is undone", "blog did not come up on n1")
+	shop.prints("blog", "busybox rm /not-on-n1; echo three >>/accounts; echo $ISONOMIA_NODE", "n2")
+	deployed(t, shop.up(on("n1")))
+	shop.prints("blog", "cat /accounts; echo $ISONOMIA_NODE", "one two three n1")
+}

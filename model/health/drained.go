@@ -15,8 +15,10 @@ func WhyNotReboot(parse config.Parser, s *state.State, seen Observations, node s
 	switch {
 	case seen.Leader == "":
 		return "the cluster has no leader"
-	case hasServicesToMove(s, node):
+	case hasServicesToMove(s, node) || s.AwaitsFilesFrom(node):
 		return "services or their data are still on the node"
+	case state.HasUnfinishedMoveFrom(s, node) || hasInterruptedServices(s, node):
+		return "a service that the drain has moved or restarted is not healthy yet"
 	case plan.WhyReplicaIsNeeded(parse, s, node) != "":
 		return "a database or mirror still needs its replica on the node"
 	case serving.WhyStay(s, node) != "":
@@ -38,6 +40,24 @@ func hasServicesToMove(s *state.State, node string) bool {
 			if snap, _, isStored := state.InStore(s, r); !isStored || !state.HeldByOther(s, snap, node) {
 				return true
 			}
+		}
+	}
+	return false
+}
+
+// hasInterruptedServices reports whether an adaptation that has taken instances off a node has yet to bring up one of its new instances, such as a
+// client that needed the new address.
+func hasInterruptedServices(s *state.State, node string) bool {
+	for name, sys := range s.Systems.All() {
+		g, _ := s.Generation(name, sys.Generation)
+		if g.Kind != state.KindAdapt || g.Outcome != "" || !slices.ContainsFunc(g.Gone, func(key string) bool { return s.Specs.At(key).Node == node }) {
+			continue
+		}
+		if slices.ContainsFunc(g.Added, func(key string) bool {
+			r := s.Instances.At(key)
+			return r.Phase != state.Active && r.Phase != state.Sleeping && r.Halted == "" && !r.Job
+		}) {
+			return true
 		}
 	}
 	return false

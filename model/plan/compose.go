@@ -82,6 +82,7 @@ type composer struct {
 	lacking   map[string]map[string]string // by type: nodes that cannot run it, with the reason
 	fits      map[string][]string          // by askedOf: the nodes that may take such a service
 	moved     map[string]string
+	avoided   map[string][]string // by service: the nodes to which its move has failed
 	explained []diff.Placement
 	detached  []string // the services that have lost a dependency to an undeploy
 	named     map[string]*config.Service
@@ -683,6 +684,11 @@ func (c *composer) string(e hcl.Expression, sc config.Scope) string {
 
 func (c *composer) manifest() diff.Manifest {
 	m := diff.Manifest{ConnectsTo: connectionsOf(c.services), OfCompose: c.in.Model.IsCompose(), Counters: c.numbers.moved, Policies: policies(c.services), Returns: c.in.Returns, Moves: c.in.Model.Distribution.Moves, Warnings: c.warnings, Notes: c.notes, Moved: c.moved, Placements: c.explained, Paths: c.paths}
+	for _, s := range c.services {
+		if s.All || s.State != nil && !s.State.Managed {
+			m.NodeBound = append(m.NodeBound, s.Name)
+		}
+	}
 	var all []*state.InstanceSpec // the specs themselves are too large to be sorted
 	for _, byNode := range c.instances {
 		all = slices.AppendSeq(all, maps.Values(byNode))

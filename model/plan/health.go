@@ -65,7 +65,7 @@ func StartPatience(s *state.State, r state.InstanceSpec, h *state.HealthSpec) ti
 	deadline := StartDeadline(r.Spec, h)
 	onlyLabels := r.Spec.Launch.Container.Enabled && h != nil && h.Retries > 0 && r.Spec.StartWait == types.StartDeadline
 	switch {
-	case !onlyLabels || !canChangePersistentData(s, r):
+	case !onlyLabels || !canChangePersistentData(s, r) || OnlyMoves(s, s.Instances.At(r.Key)):
 		return deadline
 	case wasNeverDeployed(s, r.System):
 		return max(deadline, firstSetupTimeout)

@@ -63,7 +63,7 @@ func (c *composer) inheritContainerLayer(s *config.Service, r *state.InstanceSpe
 		} else if c.isRemoved(old) {
 			continue
 		}
-		if old.Index == r.Index && query.SameProgram(*old, c.withRoleOf(s, old, c.withMountsOf(old, wanted))) {
+		if old.Index == r.Index && query.SameProgram(*old, c.withRoleOf(s, old, c.withMountsOf(old, c.withNodeOf(s, old, wanted)))) {
 			*r = wanted
 			r.Spec.Launch.Container.Layer = old.Spec.Launch.Container.Layer
 			return true
@@ -74,6 +74,28 @@ func (c *composer) inheritContainerLayer(s *config.Service, r *state.InstanceSpe
 		return true
 	}
 	return c.inheritLayerInMove(r, earlier)
+}
+
+// withNodeOf returns a new instance with the texts that it would have on the node of an earlier one. Values such as self.host differ after a move,
+// although nobody has changed the container.
+func (c *composer) withNodeOf(s *config.Service, old *state.InstanceSpec, r state.InstanceSpec) state.InstanceSpec {
+	isMove := !slices.Contains(c.where[s.Name], old.Node) && len(c.existing[serviceOn{s.Name, r.Node}]) == 0 && c.in.Prefer == nil
+	if !isMove || c.in.Adapt || c.in.Model.IsCompose() || s.Run == nil || hasUnnamedWritableLayer(old) || !c.in.State.Nodes.Has(old.Node) {
+		return r
+	}
+	sc, there := c.scope(s, r.Node), c.in.State.Nodes.At(old.Node)
+	sc.Host, sc.Announced, sc.Node, sc.NodeAttrs, sc.State = old.Spec.Host, there.Host, there.Name, c.attributes(old.Node), c.evaluateSelfStateDir(s, old.Node)
+	sc.Index, sc.Ports = selfIndexValue(s, r.Index), old.Spec.Ports
+	if s.Run.Command != nil { // an expression that fails there makes it another container
+		r.Spec.Command, _ = config.EvalStrings(s.Run.Command, sc)
+	}
+	if s.Run.Env != nil {
+		r.Spec.Env, _ = config.EvalStringMap(s.Run.Env, sc)
+	}
+	if s.Run.Files != nil {
+		r.Spec.Files, _ = config.EvalStringMap(s.Run.Files, sc)
+	}
+	return r
 }
 
 // isRemoved reports whether a person has removed the container of an earlier instance, as with down or by scaling. Its files are then gone for good.
@@ -218,8 +240,12 @@ func mayComeBack(s *state.State, system, service string) bool {
 	return m != nil && m.Service(service) != nil // keep the layer if the service is still in the model, and so is only waiting for a node
 }
 
+// OutdatedLayerSeparator follows the name of a layer that a failover has left, once its container is back on the node with other files.
+const OutdatedLayerSeparator = "+outdated-"
+
 // IsLayerLeftByMove reports whether a writable layer that a node does not use belongs to a container that has moved away, and has not been changed since.
 // name is the layer's diff.LayerDirName. The node keeps such a layer until a user deletes it, because it may have files that exist nowhere else.
 func IsLayerLeftByMove(s *state.State, system, service, name string) bool {
+	name, _, _ = strings.Cut(name, OutdatedLayerSeparator)
 	return slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool { return !r.Obsolete && diff.LayerDirName(r.InstanceSpec) == name })
 }

@@ -47,7 +47,7 @@ type layout struct {
 
 // place decides the nodes of every service.
 func (c *composer) place() {
-	c.where, c.moved = map[string][]string{}, map[string]string{}
+	c.where, c.moved, c.avoided = map[string][]string{}, map[string]string{}, map[string][]string{}
 	c.bind()
 	all := c.services
 	c.services = slices.DeleteFunc(slices.Clone(all), isHostPath)
@@ -202,7 +202,7 @@ func (l *layout) weight(s *config.Service) int64 {
 func (l *layout) allow(i int) {
 	u, it := l.units[i], &l.problem.Items[i]
 	lead := u.services[0]
-	allowed := l.nodesAbleToLoadData(u, l.candidates(lead))
+	allowed := l.nodesAbleToLoadData(u, l.withoutAvoidedNodes(lead, l.candidates(lead)))
 	it.Allowed = l.numbers(allowed)
 	var kept int
 	for _, s := range l.in.heaviest(u.services) {

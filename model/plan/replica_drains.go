@@ -77,6 +77,9 @@ func MayLeave(parse config.Parser, s *state.State, node string) string {
 	if o := CommandOn(s, node); o != nil {
 		return DescribeCommand(s, o) + " is still running"
 	}
+	if state.HasUnfinishedMoveFrom(s, node) || s.AwaitsFilesFrom(node) {
+		return "a service that has left it does not run on another node yet"
+	}
 	drained := WithNodes(s, func(n state.Node) state.Node { n.Draining = true; return n }, node)
 	return cmp.Or(WhyReplicaIsNeeded(parse, drained, node), serving.WhyStay(drained, node))
 }

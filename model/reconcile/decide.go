@@ -484,7 +484,7 @@ func (d *decision) justComposed(sys state.System) bool {
 // move from down or removed nodes to the others. It reports whether it proposed a change.
 func (d *decision) adapt(sys state.System, in state.Intent) bool {
 	justDown := d.recentlyDownNodes()
-	print := d.nodesPrint(sys) + strings.Join(slices.Concat(justDown, d.jobsUnableToStartOnNode(sys, in), plan.FailedArrivals(d.s, sys.Name),
+	print := d.nodesPrint(sys) + strings.Join(slices.Concat(justDown, d.jobsUnableToStartOnNode(sys, in), failedMoveKeys(d.s, sys.Name),
 		timelines.CannotLeave(d.s, state.MirrorKey(sys.Name))), " ")
 	if d.old.Composed[sys.Name] == print || d.awaitsTurnToMove(sys, in) {
 		return false
@@ -498,7 +498,7 @@ func (d *decision) adapt(sys state.System, in state.Intent) bool {
 		d.stuckRunning(sys, in, "composing for the nodes that are left: "+diags.Error())
 		return false
 	}
-	if p.Empty() {
+	if p = d.undoFailedDrain(in, p, justDown); p.Empty() {
 		return false
 	}
 	d.proposeAutomaticReplan(in, p)

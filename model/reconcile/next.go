@@ -417,7 +417,7 @@ func (t *turn) save(r state.Instance) bool {
 func (t *turn) onTrial(r state.Instance) bool {
 	running, f := t.own.Processes[r.Key].Running, t.failure(r)
 	switch well := t.own.Well[r.Key]; {
-	case Completed(r.InstanceSpec, t.own.Processes[r.Key]) && !t.replacesListeningInstance(r):
+	case Completed(r.InstanceSpec, t.own.Processes[r.Key]) && !t.replacesListeningInstance(r) && !isMovedServer(r):
 		t.add(Step{Kind: StepProve, Instance: r.Key, Reason: "the program has finished successfully"})
 	case !running && f.Attempts > 0 && MayFail(t.s, r):
 		t.add(Step{Kind: StepProve, Instance: r.Key, Reason: "the program has exited"})
@@ -437,6 +437,11 @@ func (t *turn) onTrial(r state.Instance) bool {
 		t.add(Step{Kind: StepProve, Instance: r.Key, Reason: fmt.Sprintf("the new instance has been healthy for %v", r.Update.Steady)})
 	}
 	return true
+}
+
+// isMovedServer reports whether r takes over from an instance on another node that clients used. They lose it whatever code it exits with.
+func isMovedServer(r state.Instance) bool {
+	return r.IsMovingAway() && r.Exit == nil && (len(r.Spec.Ports) > 0 || r.Spec.Health != nil)
 }
 
 // stop claims the end of an obsolete or halted instance once its gate is open.
@@ -490,7 +495,7 @@ func (t *turn) repair(r state.Instance) {
 
 // startAttempts returns how often an instance is started before its deployment fails. A program that exits by itself
 // may be waiting for something outside of the cluster, so it is retried until its start deadline. That does not apply
-// if the service is unavailable meanwhile, because its predecessor had to stop first.
+// if the service is unavailable meanwhile, because its predecessor had to stop first, or if a move can try another node.
 func (t *turn) startAttempts(r state.Instance) int {
 	f := t.failure(r)
 	if f.Early {
@@ -499,7 +504,7 @@ func (t *turn) startAttempts(r state.Instance) int {
 	if r.Job || StaysDown(r.InstanceSpec, t.own.Processes[r.Key]) {
 		return 1
 	}
-	if r.RunsOnce() || f.Attempts < StartAttempts || f.Since.IsZero() || f.Again().After(f.Since.Add(plan.StartWithin(r.InstanceSpec))) || t.interrupts(r) {
+	if r.RunsOnce() || f.Attempts < StartAttempts || f.Since.IsZero() || f.Again().After(f.Since.Add(plan.StartWithin(r.InstanceSpec))) || t.interrupts(r) || plan.OnlyMoves(t.s, r) {
 		return StartAttempts
 	}
 	return f.Attempts + 1

@@ -172,6 +172,7 @@ func (t *tx) makeGeneration(p Pending) Result {
 			addSaver(t.s, spec, g, b.At)
 		}
 	}
+	t.recordRelocations(g, b.NodeBound)
 	for _, key := range g.Gone {
 		t.retire(key, b.Base)
 	}

@@ -20,6 +20,9 @@ func (t *tx) setInstance(r Instance) {
 	if r.Phase != Lost && r.Phase != Planned && r.Phase != Prepared && r.Phase != Starting {
 		r.ServedIn = 0
 	}
+	if r.isWhereItBelongs() {
+		r.Move = Move{}
+	}
 	if t.keepReplacedInstanceAfterOutage(r) {
 		return
 	}
@@ -246,6 +249,9 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	if item.Phase == Failed && r.Job {
 		t.haltWaitingForFailedJob(r.Key)
 	}
+	if item.Phase == Failed && r.Begun != 0 { // it runs once, so no further node may start it
+		r.Move = Move{}
+	}
 	was := r.Phase
 	if isWantedAgain := item.Phase == Stopped && r.Halted == ""; !isWantedAgain {
 		r = t.withExit(r, item)
@@ -294,7 +300,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		r.Phase, r.Output = Stopped, ""
 	case r.Phase == Failed && (was == Starting || was == Active && r.IsJob()) && r.Slept && !r.Obsolete && r.OnDemand != nil:
 		r = asleep(r, c.At)
-	case r.Phase == Prepared && sleepsOnceReady(t.s, r):
+	case r.Phase == Prepared && sleepsOnceReady(t.s, r) && (!item.AwaitsOwnFiles || r.OnDemand.Timed()): // a start fetches the files
 		r = asleep(r, r.Passed)
 	case r.Phase == Stopped && !r.Obsolete && r.Halted == "" && r.Slept:
 		r = asleep(r, c.At)
@@ -302,6 +308,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		r = planned(t.s, r, "stopped before it was wanted again")
 	}
 	r.Slept = r.Slept && (r.OnDemand != nil || r.Phase != Active)
+	t.updateOwnFiles(r, item)
 	t.setInstance(r)
 	if item.Phase == Saved {
 		t.revokeLeaseAfterFinalSnapshot(r)

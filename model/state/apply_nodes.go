@@ -157,6 +157,9 @@ func (t *tx) drainNode(c DrainNode) Result {
 		return refuse(ErrUnknown, "node %s is not a member", c.ID)
 	}
 	n.Draining = c.On
+	if t.s.Version >= eighthRelease {
+		n.DrainFailure = c.Failure
+	}
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)
 	return Result{}
 }

@@ -151,6 +151,8 @@ type Rejoin struct {
 type DrainNode struct {
 	ID string `cbor:"1,keyasint"`
 	On bool   `cbor:"2,keyasint"`
+	// Failure is set if the leader ends the drain. Since Version 26.
+	Failure DrainFailure `cbor:"130,keyasint,omitzero" json:",omitzero"`
 }
 
 // RemoveNode bars a node's key for ever, and frees what the node held.
@@ -188,6 +190,9 @@ type Begin struct {
 	Transplant *Transplant `cbor:"19,keyasint,omitempty" json:",omitempty"`
 	// WithdrawsSecrets says that the generation was composed WithoutTrialSecrets. Since Version 15.
 	WithdrawsSecrets bool `cbor:"20,keyasint,omitempty" json:",omitempty"`
+
+	// NodeBound names the services whose own files never move: see OwnFiles. Since Version 26.
+	NodeBound []string `cbor:"130,keyasint,omitempty" json:",omitempty"`
 
 	// The following fields count since Version 22.
 
@@ -328,6 +333,9 @@ type Report struct {
 	Exit *Exit `cbor:"80,keyasint,omitempty" json:",omitempty"`
 	// KilledBy names the person whose signal has ended the program. The instance then counts as stopped by that person. Since Version 25.
 	KilledBy string `cbor:"81,keyasint,omitempty" json:",omitempty"`
+	// AwaitsOwnFiles says that a prepared instance needs files from its old node, and HasOwnFiles that it has got them: see OwnFiles. Since Version 26.
+	AwaitsOwnFiles bool `cbor:"130,keyasint,omitempty" json:",omitempty"`
+	HasOwnFiles    bool `cbor:"131,keyasint,omitempty" json:",omitempty"`
 }
 
 // Finish gives an intent its outcome.

@@ -22,7 +22,7 @@ func CanStart(s *State, r Instance) string {
 	if why := generationOpened(s, r.System); why != "" && r.Phase != Sleeping { // a sleeping instance is not new, so it need not wait
 		return why
 	}
-	for _, check := range []func(*State, Instance) string{dependenciesActive, afterActive, placeFree, portsFree, noOtherHolder, blockStartIfItRunsElsewhere, blockStartIfVolumeUsedByOther, custodyHere, blockStartIfOutdatedClientRuns, blockStartIfOldWriterOnMount, itsTurn} {
+	for _, check := range []func(*State, Instance) string{dependenciesActive, afterActive, placeFree, portsFree, noOtherHolder, blockStartIfItRunsElsewhere, blockStartIfVolumeUsedByOther, custodyHere, blockStartIfOutdatedClientRuns, blockStartIfOldWriterOnMount, blockStartIfOwnFilesInUse, itsTurn} {
 		if why := check(s, r); why != "" {
 			return why
 		}

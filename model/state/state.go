@@ -61,6 +61,7 @@ type State struct {
 	CommandEnds  Table[CommandEnd]  // by SystemKey(system, log index)/key of the one-off container, since Version 26
 	Tasks        Table[Task]        // by system, since Version 26
 	Requests     Table[Requests]    // by system, since Version 26
+	OwnFiles     Table[OwnFiles]    // by OwnFilesKey, since Version 26
 	KnownPorts   Table[KnownPort]   // by KnownPort.Key, since Version 18
 
 	Numbers    Table[string]   // index: Reservation.portNumberIndexKey -> Reservation.Key
@@ -158,6 +159,8 @@ type Node struct {
 	Systems []string `cbor:"23,keyasint,omitempty" json:",omitempty"`
 	// Discards are the components whose files the node has yet to delete: see DiscardData. Since Version 25.
 	Discards []string `cbor:"24,keyasint,omitempty" json:",omitempty"`
+	// DrainFailure says why the leader has undone the node's last drain. Since Version 26.
+	DrainFailure DrainFailure `cbor:"130,keyasint,omitzero" json:",omitzero"`
 }
 
 // Accepts reports whether the node may run the services of a system, and receive the system's data, secrets and keys.
@@ -547,6 +550,8 @@ type Instance struct {
 	Begun uint64 `cbor:"102,keyasint,omitempty" json:",omitempty"`
 	// SleepsOnceRestored says that a restore replaces the data of a sleeping service, which is not to start for that. Since Version 26.
 	SleepsOnceRestored bool `cbor:"120,keyasint,omitempty" json:",omitempty"`
+	// Move is zero unless the instance is part of an unfinished move. Since Version 26.
+	Move Move `cbor:"130,keyasint,omitzero" json:",omitzero"`
 }
 
 // Phase is a stage in the life of an instance. Claims and reports set it; the leader sets only the phases marked "leader".

@@ -191,7 +191,7 @@ func keptUp(s *State, r Instance, all []Instance) string {
 		why = othersChange(s, all, successor)
 	default:
 		for _, o := range all {
-			if o.Update != nil && !o.Obsolete && !o.Serves() && o.Phase != Lost && o.Halted == "" && !o.Exclusive && !o.Managed && !served(all, o) {
+			if o.Update != nil && !o.Obsolete && !o.Serves() && o.Phase != Lost && o.Halted == "" && !o.Exclusive && !o.Managed && !served(all, o) && !awaitsFilesOf(s, o.InstanceSpec, r.InstanceSpec) {
 				why = fmt.Sprintf("%s on %s has to prove itself first", o.Service, s.NodeName(o.Node))
 			}
 		}

@@ -178,6 +178,7 @@ type Agent struct {
 	ahead     locks.ByName // components of which a snapshot ahead of an upgrade is taken
 	paused    locks.ByName // instances that are frozen or stopped for a snapshot
 	mounts    locks.ByName // volumes whose project files are checked or edited
+	arriving  locks.ByName // directories with own files that are being replaced
 	archives  *wal.Manager
 	changed   chan struct{} // capacity 1: own changed
 

@@ -186,6 +186,9 @@ func (a *Agent) arm(ctx context.Context, s *state.State, r state.Instance) {
 		err = a.instances.checkRights(ctx, s, r)
 	}
 	if err == nil && ok {
+		err = a.bringOwnFiles(ctx, s, r)
+	}
+	if err == nil && ok {
 		err = a.instances.createHostPaths(ctx, s, r)
 	}
 	if err == nil && ok {

@@ -236,6 +236,9 @@ func (g *Garbage) leftovers(req api.GCRequest) (out []api.CollectedState) {
 		if len(req.Services) > 0 && !slices.Contains(req.Services, service) {
 			continue
 		}
+		if _, err := os.Lstat(dir + outdatedSuffix); err == nil && req.Strays {
+			out = append(out, g.removePath(req, dir+outdatedSuffix, service, "this state directory is from an earlier stay of the service on the node, and is in no snapshot"))
+		}
 		for _, left := range statedir.LeftoversOf(dir) {
 			out = append(out, g.removePath(req, left, service, "a restore replaced this data, and could not delete it"))
 		}

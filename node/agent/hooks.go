@@ -46,6 +46,7 @@ func (a *Agent) startHooks() []hook {
 		{"await mirror", a.instances.awaitMirror},
 		{"delete discarded data", a.Garbage.deleteDiscardedBeforeStart},
 		{"expect writes", a.instances.expectWrites},
+		{"bring its own files", a.bringOwnFiles},
 		{"finish restore", a.instances.finishRestore},
 		{"check disks", a.instances.checkDisksOfHostPaths},
 		{"check restored files", a.instances.checkHostPathIsWhole},

@@ -125,6 +125,12 @@ func (i *instances) usedLayers(s *state.State) map[string]bool {
 	for _, r := range s.Instances.Refs(i.cfg.Node + "/") {
 		used[diff.LayerDirName(r.InstanceSpec)] = true
 	}
+	for key, f := range s.OwnFiles.All() {
+		if from := s.OwnFiles.At(f.From); f.TakesLayer && from.Node == i.cfg.Node { // it has yet to be copied
+			system, service, _ := state.SplitCustodyKey(key)
+			used[diff.LayerDirNameOf(system, service, from.Layer)] = true
+		}
+	}
 	return used
 }
 
@@ -143,7 +149,7 @@ func (g *Garbage) layersLeftByMoves(s *state.State, req api.GCRequest) (out []ap
 	for _, e := range entries {
 		system, service, _ := parseLayerName(e.Name())
 		isAsked := system == req.System && !req.Undeployed && (len(req.Services) == 0 || slices.Contains(req.Services, service))
-		c := api.CollectedState{Service: service, Container: layerKind, Node: g.cfg.Name, Why: "the container wrote these files outside its volumes before it moved, and they are in no snapshot"}
+		c := api.CollectedState{Service: service, Container: layerKind, Node: g.cfg.Name, Why: "the container left these files outside its volumes when it moved, and never uses them again"}
 		if isAsked && g.instances.isLayerLeftByMove(s, e.Name()) && req.Planned.Allows(c) {
 			out = append(out, deleteUnlessDryRun(req, c, func() error { return g.deleteLayerLeftByMove(e.Name()) }))
 		}

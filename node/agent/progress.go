@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/health"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/agent/startup"
@@ -50,7 +51,7 @@ func (a *Agent) startWithPortAndProgressHints(ctx context.Context, s *state.Stat
 			return regressionError{err} // a retry would take just as long
 		}
 		lacksFormerPort := before.Listens() && a.instances.healthCheckOf(&r.InstanceSpec) == nil
-		if lacksFormerPort || work.isAtLimit && reconcile.Deployed(s, r) { // a retry would keep the service down just as long
+		if lacksFormerPort || plan.OnlyMoves(s, r) || work.isAtLimit && reconcile.Deployed(s, r) { // a retry would keep the service down just as long
 			return regressionError{err}
 		}
 	}

@@ -91,9 +91,13 @@ func (a *Agent) fetchPackage(ctx context.Context, tree string) {
 
 // prepare does what an instance needs before anything is stopped for it.
 func (a *Agent) prepare(ctx context.Context, s *state.State, r state.Instance) {
-	if err := a.runHooks(ctx, a.prepareHooks(), s, r); err == nil {
+	err, awaitsFiles := a.runHooks(ctx, a.prepareHooks(), s, r), false
+	if err == nil {
+		awaitsFiles, err = a.prepareOwnFiles(ctx, s, r)
+	}
+	if err == nil {
 		alone := a.instances.sharesFiles(s, r.InstanceSpec) || a.mustStartAlone(ctx, s, r) || a.instances.replacesLayerThatFillsDisk(ctx, s, r)
-		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Prepared, Alone: alone})
+		a.report(ctx, r, state.Report{Instance: r.Key, Phase: state.Prepared, Alone: alone, AwaitsOwnFiles: awaitsFiles})
 	} else if ctx.Err() == nil {
 		a.cfg.Log.Warn("cannot prepare a service for its start", "service", r.Service, "reason", a.instances.withoutSecrets(s, r.InstanceSpec, err.Error()))
 		a.Strangers.meet(err)
@@ -262,6 +266,7 @@ func (a *Agent) report(ctx context.Context, r state.Instance, rep state.Report) 
 			return
 		}
 	}
+	rep.HasOwnFiles = a.instances.hasOwnFiles(a.cfg.Replica.State(), r.InstanceSpec)
 	a.own.reports(r.Key)
 	calm := rep.Phase == state.Active && r.OnDemand == nil && a.own.crowded() && len(a.cfg.Replica.State().UsersOf(r.InstanceSpec)) == 0
 	index, verdict, err := a.batch.Send(ctx, rep, calm)

@@ -140,13 +140,21 @@ func (l *life) servePeers() {
 	admit := func(context.Context, string, string) error { return nil }
 	gate := rpc.Gate{Holder: admit, User: admit, Manager: func(context.Context) error { return nil },
 		Refuse: func(w http.ResponseWriter, err error) { http.Error(w, err.Error(), http.StatusConflict) }}
-	calls, _ := gate.Mux([]rpc.Handler{
+	calls, bulk := gate.Mux([]rpc.Handler{
 		rpc.ServeEncoded(rpc.Ahead, l.HandleAhead),
 		rpc.Serve(rpc.Cut, l.Groups.HandleCut),
 		rpc.Serve(rpc.Meet, l.Groups.HandleMeet),
 		rpc.ServeEncoded(rpc.Warm, l.HandleWarm),
+		rpc.Serve(rpc.SurveyOwnFiles, func(ctx context.Context, q rpc.OwnFilesRequest) (rpc.OwnFilesSurvey, error) {
+			return l.SurveyOwnFiles(ctx, ctx.Value(callerConn{}).(callerConn).node, q)
+		}),
+		rpc.ServeStream(rpc.OwnFiles, func(ctx context.Context, w http.ResponseWriter, q rpc.OwnFilesRequest) error {
+			return l.SendOwnFiles(ctx, ctx.Value(callerConn{}).(callerConn).node, w, q)
+		}),
 	}, nil)
-	server := &http.Server{Handler: calls, BaseContext: func(net.Listener) context.Context { return l.ctx }}
+	calls.(*http.ServeMux).Handle(rpc.OwnFiles.Pattern, bulk)
+	server := &http.Server{Handler: calls, BaseContext: func(net.Listener) context.Context { return l.ctx },
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, callerConn{}, c) }}
 	server.SetKeepAlivesEnabled(false)
 	l.callers = pipeListener{make(chan net.Conn), l.ctx.Done()}
 	l.work.Go(func() { _ = server.Serve(l.callers) }) // it ends with the life
@@ -159,8 +167,13 @@ func (l *life) dial(ctx context.Context, node string, _ mesh.Proto) (net.Conn, e
 	}
 	ours, theirs := net.Pipe()
 	context.AfterFunc(other.ctx, func() { theirs.Close() })
-	other.callers.conns <- theirs
+	other.callers.conns <- callerConn{theirs, l.cfg.Node}
 	return ours, nil
+}
+
+type callerConn struct {
+	net.Conn
+	node string
 }
 
 type pipeListener struct {

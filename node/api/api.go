@@ -153,6 +153,8 @@ type Instance struct {
 	OnTrial bool `json:"on_trial,omitempty"`
 	// Retried says that it has failed to start, and was tried again.
 	Retried bool `json:"retried,omitempty"`
+	// MovingFrom names the node on which the service last served, until this instance is healthy. After a failed move, that is its own node.
+	MovingFrom string `json:"moving_from,omitempty"`
 	// NoDeadline says that it has failed in a first deployment that keeps running, and may now stay unready until the next deployment.
 	NoDeadline bool `json:"no_deadline,omitempty"`
 	// Index tells apart the instances of a service on one node, from 0. It is absent without per_node.
@@ -207,6 +209,8 @@ type Status struct {
 	Others []string `json:"others,omitempty"`
 	// NotAnswering has a line for each shared port that a node cannot answer, with the reason.
 	NotAnswering []string `json:"not_answering,omitempty"`
+	// FailedDrains lists the nodes whose last drain was undone, because a service of this system came up on no other node.
+	FailedDrains []FailedDrain `json:"failed_drains,omitempty"`
 	// Sick lists the nodes that take no new instances, by name.
 	Sick []SickNode `json:"sick,omitempty"`
 	// Problems has what is wrong with this system and with the cluster, the most urgent first. A WatchEvent has none.

@@ -198,6 +198,12 @@ type Drain struct {
 	Message      string `json:"message" text:"message"`
 }
 
+// FailedDrain says why the cluster has undone the drain of a node. The next drain of that node, or its undo, ends the record.
+type FailedDrain struct {
+	Node   string `json:"node"`
+	Reason string `json:"reason" text:"message"`
+}
+
 // Manager says where another manager can be asked, in case the answering node fails or loses its leader.
 type Manager struct {
 	Node      string `json:"node"` // name

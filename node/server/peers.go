@@ -70,6 +70,10 @@ func (n *Server) peerHandlers() []rpc.Handler {
 			rpc.Serve(rpc.Visit, n.cfg.Agent.HandleVisit),
 			rpc.Serve(rpc.Progress, n.cfg.Agent.HandleProgress),
 			rpc.ServeEncoded(rpc.Warm, n.cfg.Agent.HandleWarm),
+			rpc.Serve(rpc.SurveyOwnFiles, withCaller(n.cfg.Agent.SurveyOwnFiles)),
+			rpc.ServeStream(rpc.OwnFiles, func(ctx context.Context, w http.ResponseWriter, q rpc.OwnFilesRequest) error {
+				return n.cfg.Agent.SendOwnFiles(ctx, access.Node(ctx), w, q)
+			}),
 			rpc.ServeEncoded(rpc.Logins, n.cfg.Agent.Logins.Handle),
 			rpc.Serve(rpc.Promise, n.handlePromise),
 			rpc.Serve(replication.Call, withCaller(n.cfg.Agent.Replication.Answer)),

@@ -39,7 +39,7 @@ func (n *Server) getStatus(r *http.Request) (any, error) {
 		return nil, err
 	}
 	st := n.cfg.Observer.Overview(r.Context(), s, []string{cluster.SystemOf(r.URL.Query().Get("system"))}, stale).Systems[0]
-	st.DrainedReplicas = view.DrainedReplicas(s, st.System)
+	st.DrainedReplicas, st.FailedDrains = view.DrainedReplicas(s, st.System), view.FailedDrains(s, st.System)
 	if r.URL.Query().Get("traffic") != "" {
 		view.AddTraffic(s, st.Instances, n.cfg.Observer.Ways(r.Context(), s))
 	}

@@ -26,6 +26,16 @@ func Drain(parse config.Parser, s *state.State, seen health.Observations, n stat
 	return &api.Drain{SafeToReboot: true, Message: "drained, and safe to reboot"}
 }
 
+// FailedDrains returns the drains that a service of a system has made fail.
+func FailedDrains(s *state.State, system string) (all []api.FailedDrain) {
+	for _, n := range s.Nodes.All() {
+		if n.DrainFailure.Reason != "" && n.DrainFailure.System == system {
+			all = append(all, api.FailedDrain{Node: n.Name, Reason: n.DrainFailure.Reason})
+		}
+	}
+	return all
+}
+
 // OtherManagers lists the managers besides self by name. listenerOf returns the HOST:PORT at which a node serves HTTPS, or "".
 func OtherManagers(s *state.State, self string, listenerOf func(state.Node) string) (others []api.Manager) {
 	for id, n := range s.Nodes.All() {

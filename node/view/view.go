@@ -55,6 +55,9 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	i.AlsoOn = formerPortNodes(s, r)
 	i.NoDeadline = plan.RunsWhileUnready(s, &r)
 	i.Retried = r.Retry > 0
+	if r.Move.From != "" && !r.Obsolete {
+		i.MovingFrom = s.NodeName(r.Move.From)
+	}
 	i.PublishedAs = publishedEndpoints(r.InstanceSpec)
 	i.Replicated = r.Managed && len(s.Replication.At(r.DataKey()).Nodes(state.Sync)) > 0
 	i.Strict = r.Replicates && s.PolicyOf(r.CustodyKey()).Strict

@@ -285,7 +285,7 @@ func TestTablesArePinned(t *testing.T) {
 	t.Parallel()
 	want := strings.Fields(`nodes removed tokens systems intents generations instances specs reservations counters builds
 		custody pending proposals snapshots policies people secrets keys leases remotes offsite drills receivers silences alerts api-tokens certificates replication
-		entrances arrivals addresses dns-records losses known-ports mounts one-offs previews data-records command-ends tasks requests`)
+		entrances arrivals addresses dns-records losses known-ports mounts one-offs previews data-records command-ends tasks requests own-files`)
 	if len(tables) != len(want) {
 		t.Fatalf("%d tables, want %d", len(tables), len(want))
 	}

@@ -59,6 +59,7 @@ var tables = []table{
 	tableOf(40, "command-ends", func(s *state.State) *state.Table[state.CommandEnd] { return &s.CommandEnds }),
 	tableOf(41, "tasks", func(s *state.State) *state.Table[state.Task] { return &s.Tasks }),
 	tableOf(42, "requests", func(s *state.State) *state.Table[state.Requests] { return &s.Requests }),
+	tableOf(43, "own-files", func(s *state.State) *state.Table[state.OwnFiles] { return &s.OwnFiles }),
 }
 
 func tableOf[V any](number uint64, name string, of func(*state.State) *state.Table[V]) table {

@@ -10,17 +10,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A container that leaves a node takes only its managed volumes along. This file says where its other files stay.
+// A container that leaves a node takes its own files along (state.OwnFiles). This file says where the files stay that cannot move.
 
 // LayersDir is the directory with the writable layers of containers, below a node's data directory.
 const LayersDir = "layers"
 
 // LayerDirName returns the name of an instance's writable layer in LayersDir, or "" if the instance has no lasting layer.
 func LayerDirName(r state.InstanceSpec) string {
-	if layer := r.LastingLayer(); layer != "" {
-		return r.System + "." + r.Service + "." + path.Base(layer)
+	return LayerDirNameOf(r.System, r.Service, r.LastingLayer())
+}
+
+// LayerDirNameOf is LayerDirName for a result of LastingLayer.
+func LayerDirNameOf(system, service, layer string) string {
+	if layer == "" {
+		return ""
 	}
-	return ""
+	return system + "." + service + "." + path.Base(layer)
 }
 
 // leftFilesNotes returns, for each node that containers leave, where their files stay.
@@ -35,10 +40,14 @@ func (p *Plan) leftFilesNotes(s *state.State, now, wanted instanceSpecsByKey) (n
 		if len(successors) == 0 || slices.ContainsFunc(successors, func(r *state.InstanceSpec) bool { return r.Node == old.Node }) {
 			continue
 		}
-		if old.LastingLayer() != "" && slices.ContainsFunc(successors, func(r *state.InstanceSpec) bool { return r.LastingLayer() == old.LastingLayer() }) {
+		movesFiles := s.IsUpgraded() && !s.Nodes.At(old.Node).Down && !slices.Contains(p.nodeBound, old.Service)
+		getsNewNode := slices.ContainsFunc(successors, func(r *state.InstanceSpec) bool {
+			return !slices.ContainsFunc(now.of(old.Service), func(o *state.InstanceSpec) bool { return o.Node == r.Node })
+		})
+		if !movesFiles && old.LastingLayer() != "" && slices.ContainsFunc(successors, func(r *state.InstanceSpec) bool { return r.LastingLayer() == old.LastingLayer() }) {
 			layers[old.Node] = append(layers[old.Node], old)
 		}
-		if mayHaveUnmanagedVolumes(old, now.of(old.Service)) {
+		if !(movesFiles && getsNewNode) && mayHaveUnmanagedVolumes(old, now.of(old.Service)) {
 			volumes[old.Node] = append(volumes[old.Node], old)
 		}
 	}

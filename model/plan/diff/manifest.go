@@ -26,6 +26,7 @@ type Manifest struct {
 	Placements []Placement // only for the services whose placement the user asked to have explained
 	Ingresses  []state.Ingress
 	Paths      []PathUse
+	NodeBound  []string            // the services that have other files on each node, so that their own files never move
 	ConnectsTo map[string][]string // the services that each service connects to
 }
 

@@ -95,7 +95,8 @@ type Plan struct {
 	// Endangered has the data that the plan can change, if it is that of a deploy or a rollback.
 	Endangered map[string]state.SavedData
 
-	isProjectAfterUpgrade bool // its Begin may say ChangesNothing
+	nodeBound             []string // see Manifest
+	isProjectAfterUpgrade bool     // its Begin may say ChangesNothing
 }
 
 // Empty reports whether the plan changes nothing.
@@ -121,7 +122,7 @@ func (all instanceSpecsByKey) serviceNames() map[string]bool {
 func Diff(s *state.State, system string, m Manifest) Plan {
 	p := Plan{System: system, Base: s.Systems.At(system).Generation, Digest: m.Digest, Reserve: m.Reserve, Returns: m.Returns, Moves: m.Moves, Warnings: m.Warnings, Notes: m.Notes, Moved: m.Moved, Paths: m.Paths}
 	if s.IsUpgraded() { // a node of the latest release cannot read these
-		p.isProjectAfterUpgrade = m.OfCompose
+		p.isProjectAfterUpgrade, p.nodeBound = m.OfCompose, m.NodeBound
 		p.Endangered = timelines.Endangered(s, timelines.Update{System: system, Instances: m.Instances, ConnectsTo: m.ConnectsTo, Policies: m.Policies, IsProject: m.OfCompose})
 	}
 	now, wanted := make(instanceSpecsByKey, len(m.Instances)), make(instanceSpecsByKey, len(m.Instances))
@@ -565,7 +566,7 @@ func (p Plan) Commands(pr Draft) []state.Command {
 		Target: pr.Target, Intent: pr.Intent, By: pr.By, Why: pr.Why, At: pr.At, Origin: pr.Origin, Digest: p.Digest,
 		Ending: pr.Ending, Reason: pr.Reason, Failed: pr.Failed, Moves: p.Moves, Scaled: pr.Scaled, Transplant: pr.Source.Transplant,
 		WithdrawsSecrets: pr.WithdrawsSecrets, RestoresSecrets: pr.RestoresSecrets, KeepsRunning: pr.KeepsRunning, Restores: pr.Restores,
-		Switchover: pr.Switchover, StopTimeout: pr.StopTimeout, ForOneOff: pr.ForOneOff, AcceptsExits: pr.AcceptsExits, Task: pr.Task,
+		Switchover: pr.Switchover, StopTimeout: pr.StopTimeout, ForOneOff: pr.ForOneOff, AcceptsExits: pr.AcceptsExits, Task: pr.Task, NodeBound: p.nodeBound,
 		Format: pr.Source.Format, Project: pr.Source.Project, Labels: pr.Source.Labels, VolumeNames: pr.Source.VolumeNames, Declared: pr.Source.Declared}
 	s := planPartSplitter{id: pr.ID, cur: state.Part{Proposal: pr.ID}}
 	s.addPlanChanges(p)

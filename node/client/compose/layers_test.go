@@ -269,10 +269,13 @@ func TestMoveLeavesTheLayerUntilTheNextChange(t *testing.T) {
 	isKept := func() bool { return plan.IsLayerLeftByMove(c.S, "default", "web", diff.LayerDirName(old)) }
 	c.Drain(from, true)
 	p, _ := plan.MemoryUse(nil).Repair(config.ParseKnown, c.S, c.Intent(c.S.Systems.At("default").Intent), nil)
-	if want := "they stay on " + from + ", in /data/" + from + "/layers/default.web.*/upper"; len(p.Notes) != 1 || !strings.Contains(p.Notes[0], want) {
+	if len(p.Notes) > 0 {
 		t.Errorf("the plan of the drain notes %q", p.Notes)
 	}
 	c.Decide()
+	if x := plan.Arrivals(c.S, c.Instance("web").InstanceSpec); len(x) == 0 || !x[0].IsLayer || !x[0].HasSource(c.S) || x[0].From.Layer != old.LastingLayer() {
+		t.Errorf("the container gets %+v", x)
+	}
 	c.Settle()
 	c.restart()
 	if c.run(web + "  other: {image: web}"); c.nodeOf("web") == from || !isKept() {
