@@ -12,10 +12,12 @@ import (
 // oneOffEndShown is for how long status mentions the end of a command that nobody has watched.
 const oneOffEndShown = 24 * time.Hour
 
-// renderOneOffs returns a line for each running command of isonomia run, and for each service's last one that has ended unattended.
+// renderOneOffs returns a line for each running command of isonomia run, and for each service's last one that has ended unattended, and its last such failure.
 func renderOneOffs(s api.Status, now time.Time, width int) (text string) {
 	for i, o := range s.OneOffs {
-		isLater := func(other api.OneOffStatus) bool { return other.Service == o.Service && other.Unattended }
+		isLater := func(other api.OneOffStatus) bool { // a success hides no failure
+			return other.Service == o.Service && other.Unattended && (other.Exit.Code != 0 || o.Exit.Code == 0)
+		}
 		line := fmt.Sprintf("A one-off command in %s on %s ", o.Service, o.Node)
 		switch {
 		case o.Exit == nil && o.By == "":

@@ -213,6 +213,8 @@ func (op *operation) reportPartialFailure(last api.WatchEvent, err error) error 
 		e.Message = "a service has failed, and is tried again automatically: " + last.Why
 		if slices.ContainsFunc(last.Status.Instances, func(in api.Instance) bool { return in.Job && in.Phase == api.PhaseFailed && in.LastExit != nil }) {
 			e.Message = "a service has failed, and those that wait for it do not start: " + last.Why
+		} else if slices.ContainsFunc(last.Status.Instances, func(in api.Instance) bool { return in.Phase == api.PhaseFailed && in.StaysDown && in.NextTry == nil }) {
+			e.Message = "a service has failed, and is not started again: " + last.Why
 		}
 		e.Hint += ". Correct the project and run this command again, or stop everything with isonomia down"
 	}

@@ -106,11 +106,15 @@ service "base" {
 	says(t, cli(t, n, "plan", writeModel(t, files, nil)), ExitFailed, "app/page.tmpl:2", "templates = false")
 }
 
-// TestRunComesToItsEnd_Long: no snapshot, restore, deployment, new secret or move cuts the run of a timed job short, or begins it again.
+// TestRunComesToItsEnd_Long: no snapshot, restore, deployment, new secret, move or drain cuts the run of a timed job short, or begins it again.
 func TestRunComesToItsEnd_Long(t *testing.T) {
 	c := real(t, 2)
 	n := c.Node(0)
 	model := func(version, node string) string {
+		pin := ""
+		if node != "" {
+			pin = fmt.Sprintf("distribution { pin = { report = [%q] } }", node)
+		}
 		return writeModel(t, map[string]string{"key": version, "services.hcl": fmt.Sprintf(`
 service "report" {
   type     = "job"
@@ -121,7 +125,7 @@ service "report" {
     env     = { V = %q, KEY = secret.key }
   }
 }
-distribution { pin = { report = [%q] } }`, version, node)}, nil)
+%s`, version, pin)}, nil)
 	}
 	status := func(text string, gone ...string) {
 		t.Helper()
@@ -134,7 +138,8 @@ distribution { pin = { report = [%q] } }`, version, node)}, nil)
 	}
 	deployed(t, cli(t, n, "secret", "set", "key", "--file", model("1", "n1")+"/key"))
 	deployed(t, n.DeployDir(model("1", "n1")))
-	for _, change := range [][]string{{"deploy", "--yes", model("2", "n1")}, {"secret", "set", "key", "--file", model("2", "n1") + "/key"}, {"deploy", "--yes", model("3", "n2")}} {
+	for _, change := range [][]string{{"deploy", "--yes", model("2", "n1")}, {"secret", "set", "key", "--file", model("2", "n1") + "/key"}, {"deploy", "--yes", model("3", "n2")},
+		{"deploy", "--yes", model("4", "")}, {"drain", "--yes", "n2"}} {
 		deployed(t, cli(t, n, "run", "report", "--no-wait"))
 		status(`"active"`)
 		deployed(t, cli(t, n, "snapshot", "report"))
@@ -147,6 +152,6 @@ distribution { pin = { report = [%q] } }`, version, node)}, nil)
 		c.AwaitSettled(smokeTimeout, 1) // secret set does not wait until the former instance has ended and is saved
 		status(`"sleeping"`, `"active"`, `"stopping"`)
 	}
-	says(t, cli(t, n, "run", "report", "--", "show"), 0, "began 1\nended\nbegan 2\nended\nbegan 2\nended\n")
+	says(t, cli(t, n, "run", "report", "--", "show"), 0, "began 1\nended\nbegan 2\nended\nbegan 2\nended\nbegan 3\nended\nbegan 4\nended\n")
 	says(t, cli(t, n, "check", "--restore"), 0, "of report can be restored")
 }

@@ -51,14 +51,14 @@ func (t *turn) firstStep(r state.Instance) StepKind {
 }
 
 // RunsOut reports whether a change must wait for the current run of a scheduled job before it stops anything. A
-// deployment and a new secret wait. A rollback, a restart, a drain and the loss of a node do not.
+// deployment, a new secret and a drain wait. A rollback, a restart and the loss of a node do not.
 func RunsOut(s *state.State, old state.Instance) bool {
 	if !old.Obsolete || !old.IsJob() || old.Phase != state.Starting && old.Phase != state.Active {
 		return false
 	}
 	g, _ := s.Generation(old.System, s.Systems.At(old.System).Generation)
-	flees := func(key string) bool { n, ok := s.Nodes.Get(s.Specs.At(key).Node); return !ok || !n.Takes() }
-	return g.Kind == state.KindDeploy || g.Kind == state.KindAdapt && slices.Contains(g.Gone, old.Key) && !slices.ContainsFunc(g.Gone, flees)
+	isLost := func(key string) bool { n, ok := s.Nodes.Get(s.Specs.At(key).Node); return !ok || n.Down || n.Left }
+	return g.Kind == state.KindDeploy || g.Kind == state.KindAdapt && slices.Contains(g.Gone, old.Key) && !slices.ContainsFunc(g.Gone, isLost)
 }
 
 // worn restarts an instance that is too old or too large and never idle, if that causes no downtime.

@@ -56,11 +56,11 @@ func (n *sessions) execHere(w http.ResponseWriter, r *http.Request, inst state.I
 		if err != nil && target.HasEnded() {
 			return 0, n.notRunningError(inst)
 		}
-		return code, err
+		return code, cmp.Or(ctx.Err(), err)
 	})
 }
 
-// commandWork runs the command of exec or run. It calls ready just before it starts that command.
+// commandWork runs the command of exec or run. It calls ready just before it starts that command, and fails if ctx has ended the command.
 type commandWork func(ctx context.Context, b process.Beside, ready func()) (code int, err error)
 
 // serveCommand runs a command for as long as holds is true of State: in the request's session, or without it if the request says so.
@@ -69,7 +69,10 @@ func (n *sessions) serveCommand(ctx context.Context, w http.ResponseWriter, r *h
 		ctx, done := n.contextWhileStateHolds(ctx, inst, holds)
 		defer done()
 		code, err := work(ctx, b, ready)
-		return code, cmp.Or(context.Cause(ctx), err)
+		if err != nil { // the record of a command's own end cancels ctx too
+			err = cmp.Or(context.Cause(ctx), err)
+		}
+		return code, err
 	}
 	return serveSession(ctx, w, r, req.Terminal, copies, func(ctx context.Context, b process.Beside) (int, error) {
 		if !req.Detach {

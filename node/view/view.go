@@ -207,7 +207,7 @@ func waitReason(s *state.State, r state.Instance) string {
 		return state.CanStart(s, r)
 	}
 	if r.IsJob() && slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool { return reconcile.RunsOut(s, old) }) {
-		return "the job's current run has to finish first (or: isonomia abort, isonomia stop " + r.Service + ")"
+		return "the job's current run has to finish first (or: isonomia stop " + r.Service + ")"
 	}
 	return "being prepared"
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -57,6 +58,30 @@ func (c site) removeJob() {
 		c.t.Fatal(diags)
 	}
 	c.Must(diff.Diff(c.S, "default", m).Commands(diff.Draft{ID: "rm", Kind: state.KindUndeploy, Source: in.Source, Packages: in.Packages, Excluded: []string{"mig"}, At: modeltest.Epoch})...)
+}
+
+func TestAwaitedServiceDoesNotFailOver(t *testing.T) {
+	t.Parallel()
+	c := newSite(t)
+	c.beginUp(withMigration, plan.DeployOptions{StartStopped: true})
+	first := c.newestIntent()
+	first.KeepsRunning = true // so its failure is retried, and not rolled back
+	c.S.Intents = c.S.Intents.Set(state.SystemKey("default", first.Number), first)
+	c.advanceAllButJob()
+	c.Fenced(c.nodeOf("mig"))
+	var memory reconcile.Memory
+	for hour := range time.Duration(4) {
+		var cmds []state.Command
+		cmds, memory, _ = reconcile.Decide(c.S, c.View(time.Hour), memory, modeltest.Epoch.Add(hour*time.Hour))
+		c.Must(cmds...)
+		c.advanceAllButJob()
+		if r := c.Instance("mig"); r.Phase != state.Failed || c.Instance("app").Phase.Alive() {
+			t.Fatalf("after %d hours, mig is %s on %s, and app is %s", hour, r.Phase, c.nodeOf("mig"), c.Instance("app").Phase)
+		}
+	}
+	if c.up(withMigration); c.Instance("mig").Phase != state.Done {
+		t.Errorf("after up, mig is %s", c.Instance("mig").Phase)
+	}
 }
 
 func TestNoServiceStartsWithoutItsJob(t *testing.T) {

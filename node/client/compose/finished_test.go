@@ -101,15 +101,15 @@ func TestWhatRunsAFinishedContainerAgain(t *testing.T) {
 		c := newSite(t)
 		c.up(withLoader)
 		c.finish("load")
+		finished := c.Instance("load")
 		story.do(c)
 		c.Settle()
 		r := c.Instance("load")
 		steps, _ := reconcile.Next(c.S, r.Node, reconcile.Own{Leased: true}, modeltest.Epoch)
 		offline, _ := reconcile.NextOffline(c.S, r.Node, reconcile.Own{Leased: true}, modeltest.Epoch)
-		for _, steps := range [][]reconcile.Step{steps, offline} {
-			if runs := slices.ContainsFunc(steps, func(st reconcile.Step) bool { return st.Instance == r.Key }); runs != story.runs {
-				t.Errorf("after %s, its exit is %+v, and its node takes the steps %+v", name, r.Exit, steps)
-			}
+		steps = slices.DeleteFunc(slices.Concat(steps, offline), func(st reconcile.Step) bool { return st.Instance != r.Key })
+		if runs := r.Exit == nil && r.Phase == state.Active && r.Begun > finished.Begun; runs != story.runs || !runs && (r.Exit == nil || len(steps) > 0) {
+			t.Errorf("after %s, it is %s, its exit is %+v, and its node takes the steps %+v", name, r.Phase, r.Exit, steps)
 		}
 	}
 }
@@ -123,7 +123,8 @@ func TestWhichExitsAreRecorded(t *testing.T) {
 		step    reconcile.StepKind
 	}{
 		{"", failed, reconcile.StepFinish},
-		{"", reconcile.Process{}, reconcile.StepRepair}, // as after a reboot
+		{"", reconcile.Process{}, ""}, // as after a reboot; the agent then observes an unknown exit
+		{"expose: [80]", reconcile.Process{}, reconcile.StepRepair},
 		{"", reconcile.Process{Exited: true, Signalled: true, ExitedAt: modeltest.Epoch}, ""},
 		{"", reconcile.Process{Exited: true, Signalled: true, ExitedAt: modeltest.Epoch.Add(-time.Minute)}, reconcile.StepFinish},
 		{"expose: [80]", failed, reconcile.StepRepair},
@@ -184,7 +185,7 @@ func TestStoppedDependencyHoldsNothingUp(t *testing.T) {
 	const project = `services:
   db: {image: db}
   migrate: {image: migrate}
-  worker: {image: web, depends_on: [db]}
+  worker: {image: web, restart: always, depends_on: [db]}
   web:
     image: web
     depends_on: {db: {condition: service_started, restart: true}, migrate: {condition: service_completed_successfully}}

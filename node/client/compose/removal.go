@@ -55,6 +55,7 @@ const (
 	KeptFormerHostPath KeptBecause = "it takes the place of a host path"
 	KeptExternal       KeptBecause = "it is external"
 	KeptInUse          KeptBecause = "a container that keeps running uses it"
+	KeptForCommand     KeptBecause = "a one-off command uses it"
 	KeptUnknown        KeptBecause = "it may be external"
 )
 
@@ -185,10 +186,15 @@ func (r *remover) removeStores(named []string) {
 	}
 }
 
-// isNeeded reports whether a container that keeps running mounts a volume or package. As in Docker, one-off commands end only with the orphans.
-func (r *remover) isNeeded(store string) bool {
+// isNeededByCommand reports whether a one-off command that keeps running mounts a volume. As in Docker, those end only with the orphans.
+func (r *remover) isNeededByCommand(store string) bool {
 	endsOneOffs := len(r.Named) == 0 && (r.RemoveOrphans || r.Files == nil)
-	return !endsOneOffs && slices.Contains(r.History[0].OneOffVolumes, store) || slices.ContainsFunc(r.deployed, func(s *config.Service) bool {
+	return !endsOneOffs && slices.Contains(r.History[0].OneOffVolumes, store)
+}
+
+// isNeeded reports whether a container that keeps running mounts a volume or package.
+func (r *remover) isNeeded(store string) bool {
+	return r.isNeededByCommand(store) || slices.ContainsFunc(r.deployed, func(s *config.Service) bool {
 		needs := slices.Concat(slices.Collect(maps.Values(s.DependsOn)), s.Uses, mountedVolumes(s))
 		writesPath := s.Run != nil && r.known[store] != nil && s.Run.Launch.WritesHostPath(r.known[store].HostPath)
 		return s.HasImage() && !slices.Contains(r.Undeploy, s.Name) && (slices.Contains(needs, store) || writesPath)
@@ -225,6 +231,9 @@ func (r *remover) deleteData(ctx context.Context, containers, named []string) er
 		why := KeptBecause("")
 		if len(named) == 0 {
 			why = r.whyKept(ctx, volume)
+		} else if r.isNeededByCommand(volume) {
+			return &api.Error{Code: api.CodeConflict, Message: label.Set{Services: r.labels}.Of(volume) + " is used by a one-off command",
+				Hint: "Wait for that command, or end it with isonomia kill --one-off."}
 		} else if r.isNeeded(volume) {
 			return &api.Error{Code: api.CodeConflict, Message: label.Set{Services: r.labels}.Of(volume) + " is used by a service of other Compose files",
 				Hint: "Name that service too, or add --remove-orphans."}
@@ -308,6 +317,8 @@ func (r *remover) whyKept(ctx context.Context, volume string) KeptBecause {
 	switch {
 	case !declared:
 		return KeptUnknown
+	case r.isNeededByCommand(volume):
+		return KeptForCommand
 	case r.isNeeded(volume):
 		return KeptInUse
 	}

@@ -179,6 +179,9 @@ func (s *schemaBuilder) buildProperty(owner reflect.Type, field reflect.StructFi
 	if actual := s.RawFields[key]; actual != nil {
 		return annotateSchemaRef(s.schemaOf(actual), "", nullable)
 	}
+	if slices.Contains(strings.Split(field.Tag.Get("json"), ",")[1:], "string") {
+		field.Type = reflect.TypeFor[string]()
+	}
 	ref := s.schemaOf(field.Type)
 	if m := enumCommentPattern.FindStringSubmatch(src.comments[key]); m != nil && ref.Value != nil {
 		addKnownEnumValues(ref.Value, src.constantsWhere(func(c literalConstant) bool { return strings.HasPrefix(c.name, m[1]) }))
