@@ -26,7 +26,7 @@ type Cut struct {
 
 // IsZero reports whether c is empty, so that an empty list and a nil list have the same encoding.
 func (c Cut) IsZero() bool {
-	return c.Since.IsZero() && c.At.IsZero() && c.Size() == 0 && c.Pause == 0 && !c.Restored
+	return c.Since.IsZero() && c.At.IsZero() && len(c.Stores) == 0 && c.Unlisted == 0 && c.Pause == 0 && !c.Restored
 }
 
 // Size returns how many services were to be snapshotted together at At.
