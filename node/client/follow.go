@@ -26,7 +26,7 @@ func (c *Client) Logs(ctx context.Context, query api.LogQuery) iter.Seq2[api.Log
 // LogEnds returns a cursor at the present ends of the logs of a query. If they cannot be read, it is at their beginnings.
 func (c *Client) LogEnds(ctx context.Context, query api.LogQuery) *api.LogCursor {
 	query.Tail, query.Cursor = 1, &api.LogCursor{} // a node that is not upgraded yet tells its end only by its last line
-	for range c.API.Logs(ctx, query) {             //nolint:revive // reading moves the cursor
+	for range c.API.Logs(ctx, query) {             //nolint:revive,errcheck // reading moves the cursor, and a log that fails keeps it at its beginning
 	}
 	return query.Cursor
 }
