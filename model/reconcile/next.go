@@ -487,7 +487,7 @@ func (t *turn) repair(r state.Instance) {
 	case r.IsJob(): // its next run starts it
 	case !r.Obsolete && Deployed(t.s, r) && !Completed(r.InstanceSpec, p) && f.Attempts >= t.startAttempts(r) && !(p.Exited && MayFail(t.s, r)):
 		t.add(Step{Kind: StepGiveUp, Instance: r.Key, Reason: f.Reason})
-	case r.RunsOnce(), StaysDown(r.InstanceSpec, p) && !f.Early:
+	case r.HasUsedItsStart(), StaysDown(r.InstanceSpec, p) && !f.Early:
 	case t.due(f):
 		t.add(Step{Kind: StepRepair, Instance: r.Key, Reason: "the service's process is no longer running"})
 	}

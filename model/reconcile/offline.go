@@ -109,7 +109,7 @@ func (o offlinePlanner) awaitsDependency(r state.Instance) (waits bool) {
 // mayStart reports whether it is safe to start an instance without first recording a claim in the raft log.
 func (o offlinePlanner) mayStart(r state.Instance) bool {
 	switch {
-	case r.Halted != "" || r.Exit != nil || r.Job || r.IsJob() || r.RunsOnce() || r.Obsolete && r.Phase != state.Active:
+	case r.Halted != "" || r.Exit != nil || r.Job || r.IsJob() || r.HasUsedItsStart() || r.Obsolete && r.Phase != state.Active:
 		return false
 	case r.Phase != state.Active && r.Phase != state.Starting && r.Phase != state.Sleeping:
 		return false

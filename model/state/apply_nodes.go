@@ -73,7 +73,6 @@ func (t *tx) upgrade(c Upgrade) Result {
 	}
 	if t.s.Version < eighthRelease && c.Version >= eighthRelease {
 		fillDataRecords(t.s)
-		recordEarlierStarts(t.s)
 		recordPurposes(t.s, "")
 	}
 	t.s.Version = c.Version

@@ -17,8 +17,8 @@ func (r InstanceSpec) RunsOnce() bool {
 	return r.Spec.Launch.Supervision.Restart == RestartNo && !r.Job && r.OnDemand == nil && !r.Replicates
 }
 
-// recordsItsStart also covers a service that others await. It is a job, and the failure of a project's first deployment is retried instead of rolled back.
-func (r InstanceSpec) recordsItsStart() bool { return r.RunsOnce() || r.IsComposeJob() }
+// HasUsedItsStart reports whether the only start of such a program is recorded. One from before Version 26 is not, and does not count.
+func (r Instance) HasUsedItsStart() bool { return r.RunsOnce() && r.Begun != 0 }
 
 // HasBegun reports whether a program that runs once may have been started, and its end is not recorded.
 func (r Instance) HasBegun() bool { return r.Begun != 0 && r.Exit == nil && r.Phase != Done }
@@ -26,22 +26,12 @@ func (r Instance) HasBegun() bool { return r.Begun != 0 && r.Exit == nil && r.Ph
 // IsCutOff reports whether such a program has begun, and has failed or was lost with its node.
 func (r Instance) IsCutOff() bool { return r.HasBegun() && (r.Phase == Lost || r.Phase == Failed) }
 
-// withStartRecorded returns r after the claim of its start.
+// withStartRecorded returns r after the claim of its start. That of an awaited service counts too, because a project's first deployment is retried.
 func (t *tx) withStartRecorded(r Instance) Instance {
-	if r.recordsItsStart() && r.Begun == 0 && t.s.Version >= eighthRelease {
+	if (r.RunsOnce() || r.IsComposeJob()) && r.Begun == 0 && t.s.Version >= eighthRelease {
 		r.Begun = t.index
 	}
 	return r
-}
-
-// recordEarlierStarts gives Begun to the programs that were started before Version 26.
-func recordEarlierStarts(s *State) {
-	for _, r := range s.Instances.All() {
-		if r.recordsItsStart() && (r.Claim != 0 || r.MayRun) && r.Phase != Restoring && r.Phase != Restored {
-			r.Begun = max(r.Claim, 1)
-			putInstance(s, r)
-		}
-	}
 }
 
 // endsBeforeItMoves reports whether r runs once and leaves its node. all are the instances of its service.

@@ -265,7 +265,7 @@ func (i *instances) start(ctx context.Context, s *state.State, r state.Instance)
 			return errors.New(reconcile.CutOff)
 		}
 	}
-	if r.RunsOnce() {
+	if r.RunsOnce() && r.Phase != state.Active || r.HasUsedItsStart() {
 		if in.Attempt, err = i.onlyAttempt(r, in.Attempt); err != nil {
 			return err
 		}

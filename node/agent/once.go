@@ -61,7 +61,7 @@ func (o *own) withVanished(s *state.State, l look, before map[string]activate.Ru
 	for key, r := range s.Instances.Refs(o.node + "/") {
 		step, isBusy := o.running[key]
 		readsExit := step.kind == reconcile.StepFinish || step.kind == reconcile.StepGiveUp || step.kind == reconcile.StepProve
-		if r.Spec.Type != l.typ || !r.RunsOnce() || r.Phase != state.Active || r.Exit != nil || isBusy && !readsExit {
+		if r.Spec.Type != l.typ || !r.HasUsedItsStart() || r.Phase != state.Active || r.Exit != nil || isBusy && !readsExit {
 			continue
 		}
 		if newest == nil {
