@@ -141,7 +141,7 @@ func (s step) changeRecords(w world, c Command, d DataSet, h history) history {
 	case c.WithoutDisk && d.Name == Disk: // it has succeeded only because it had no need of the disk
 	case c.Verb == Snapshot && w.deployed.mounts(d):
 		h.snapshot = s.number
-	case c.Verb == Backup && h.exists:
+	case c.Verb == Backup && (h.exists || w.deployed.mounts(d)):
 		h.snapshot, h.backup = s.number, s.number
 	case c.Verb == DownVolumes && d.Language() == HCL: // a model names nothing that is not deployed
 		return s.delete(d, h, !w.deployed.mounts(d))
@@ -225,7 +225,9 @@ func (s step) changeServices(before world, c Command) (all []world) {
 			w.runs[service] = perhaps
 		}
 	}
-	w = w.withDeployedData()
+	if !s.NodeDead { // a dead node creates no data, and it may be undeployed before the node returns
+		w = w.withDeployedData()
+	}
 	if len(w.deployed.differences(before.deployed)) > 0 {
 		w.updates = append(w.updates, s.number)
 	}

@@ -83,7 +83,7 @@ func NewModel(site Site) Model {
 // MustSucceed reports whether the commands of the next step have no reason to fail, or to wait for a dead node.
 func (m Model) MustSucceed(commands []Command, o Outage) bool {
 	for _, c := range commands {
-		if m.unfinished || len(commands) > 1 && c.Verb != Up || slices.ContainsFunc(m.worlds, func(w world) bool { return !w.allows(c, o) || !m.hasWayBack(w, c) }) {
+		if m.unfinished || len(commands) > 1 && c.Verb != Up || slices.ContainsFunc(m.worlds, func(w world) bool { return !w.allows(c, o) || !m.hasWayBack(w, c) || m.restartsStoppedProcess(w, c) }) {
 			return false
 		}
 	}
@@ -242,4 +242,9 @@ func (w world) learn(r Report) world {
 		}
 	}
 	return w
+}
+
+// restartsStoppedProcess reports whether a command is refused with the advice to use start. Only Compose's restart starts what is stopped.
+func (m Model) restartsStoppedProcess(w world, c Command) bool {
+	return m.site.Language == HCL && c.Verb == Restart && c.Service != "" && w.runs[c.Service] != yes
 }
