@@ -209,11 +209,11 @@ func (op *operation) tellWhatStays(r compose.Removal) {
 		op.note("these services keep running, because their profiles are not enabled: " + strings.Join(r.Disabled, ", ") + ". To remove them, add --profile '*'")
 	}
 	for _, volume := range state.SortedKeys(r.Kept) {
-		remedy := "To delete it: isonomia down --volumes " + volume
-		if r.Kept[volume] == compose.KeptForCommand {
-			remedy = "To end the command and delete the data, add --remove-orphans"
+		if why := r.Kept[volume]; why == compose.KeptForCommand {
+			op.note(fmt.Sprintf("the data of %s is kept, because %s. To end the command and delete the data, add --remove-orphans", volume, why))
+		} else {
+			op.note(fmt.Sprintf("the data of %s is kept, because %s. To delete it: isonomia down --volumes %s", volume, why, volume))
 		}
-		op.note(fmt.Sprintf("the data of %s is kept, because %s. %s", volume, r.Kept[volume], remedy))
 	}
 	if op.dryRun && op.deleteState {
 		op.sayf("The data of %s would be deleted.", op.whoseDataIsDeleted())
