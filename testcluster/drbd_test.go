@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
@@ -72,4 +73,12 @@ func TestMirrorSetUp_Long(t *testing.T) {
 		return left.Failure()
 	})
 	second.AwaitExit(smokeTimeout)
+
+	// The primary holds its writes from the loss of the copy until its agent lets it go on alone. Nothing that waits for them can end before that.
+	Await(t, "writes on the node that is left", smokeTimeout, func() error {
+		if devices, err := os.ReadFile(first.machine.etc + fakeDRBDDir + "/proc/drbd"); err != nil || !strings.Contains(string(devices), "ro:Primary/Unknown ds:UpToDate/DUnknown C r-") {
+			return fmt.Errorf("%s: %w", devices, err)
+		}
+		return nil
+	})
 }
