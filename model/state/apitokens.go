@@ -89,7 +89,22 @@ func (t *tx) createAPIToken(c CreateAPIToken) Result {
 	if parent, ok := t.s.APITokens.Get(tok.Maker); ok {
 		tok.Owner = parent.Owner
 	}
-	tokens := withoutAPITokens(t.s.APITokens, func(old APIToken) bool { return !old.Expires.After(tok.Created) })
+	// The clock of the node that made tok may be ahead, so a token that looks expired goes only if it is in the way.
+	isExpired := func(old APIToken) bool { return !old.Expires.After(tok.Created) }
+	tokens := withoutAPITokens(t.s.APITokens, func(old APIToken) bool {
+		return isExpired(old) && (old.Name == tok.Name || t.s.Version < eighthRelease)
+	})
+	if checkRoomForAPIToken(tokens, tok).Code == ErrLimit {
+		tokens = withoutAPITokens(tokens, isExpired)
+	}
+	if r := checkRoomForAPIToken(tokens, tok); r.Code != OK {
+		return r
+	}
+	t.s.APITokens = tokens.Set(tok.ID, tok)
+	return Result{}
+}
+
+func checkRoomForAPIToken(tokens Table[APIToken], tok APIToken) Result {
 	owned := 0
 	for _, old := range tokens.All() {
 		if old.Name == tok.Name {
@@ -102,7 +117,6 @@ func (t *tx) createAPIToken(c CreateAPIToken) Result {
 	if tokens.Len() >= MaxAPITokens || tok.Maker != "" && owned >= MaxOwnAPITokens {
 		return refuse(ErrLimit, "a cluster has at most %d API tokens, and a person %d: revoke some", MaxAPITokens, MaxOwnAPITokens)
 	}
-	t.s.APITokens = tokens.Set(tok.ID, tok)
 	return Result{}
 }
 

@@ -40,7 +40,7 @@ func TestAPITokens(t *testing.T) {
 		"a revoked maker":       {create("x", "gone", state.RoleMetrics), state.ErrDenied, all},
 		"a node's role":         {create("x", "", state.RoleManager), state.ErrInvalid, all},
 		"a name in use":         {namesake, state.ErrConflict, all},
-		"an expired one's name": {later, state.OK, "x"},
+		"an expired one's name": {later, state.OK, "job root scraper x"},
 		"a retry":               {create("root", "", state.RoleAdmin), state.OK, all},
 		"a revoked token":       {state.RevokeAPIToken{ID: "job"}, state.OK, "ci root"},
 		"no id":                 {state.RevokeAPIToken{}, state.OK, all},
@@ -62,5 +62,9 @@ func TestAPITokens(t *testing.T) {
 	}
 	if owned := s.APITokens.Len() - 1; owned != state.MaxOwnAPITokens {
 		t.Errorf("a person has %d tokens", owned)
+	}
+	later.Token.Name, later.Token.Maker, later.Token.Systems = "x", "laptop", []string{"shop"}
+	if s = applyAll(t, s, s.Index+1, later); s.APITokens.Len() != 1 {
+		t.Errorf("at the limit, %d expired tokens stay", s.APITokens.Len()-1)
 	}
 }
