@@ -2,6 +2,7 @@ package state
 
 import (
 	"iter"
+	"slices"
 	"strings"
 	"time"
 )
@@ -101,12 +102,7 @@ func (s *State) IsStillOnNode(key string) bool {
 }
 
 func (t *tx) beginOneOff(c BeginOneOff) Result {
-	o, open := c.OneOff, 0
-	for other := range t.s.Commands("") {
-		if other.System == o.System {
-			open++
-		}
-	}
+	o := c.OneOff
 	switch {
 	case t.s.Version < seventhRelease || !strings.HasPrefix(o.Key, InstanceKey(o.Node, "")):
 		return refuse(ErrInvalid, "the one-off container is not valid")
@@ -115,7 +111,7 @@ func (t *tx) beginOneOff(c BeginOneOff) Result {
 	case t.s.OneOffs.Has(o.Key): // a retry
 	case t.s.Tasks.At(o.System).IsCopying():
 		return refuse(ErrGate, "no command can run while the system's host paths are being imported")
-	case open >= MaxOneOffs:
+	case len(slices.Collect(t.s.Commands(o.System))) >= MaxOneOffs:
 		return refuse(ErrLimit, "a system can run at most %d one-off commands at one time", MaxOneOffs)
 	case !reserveOwnerOfHostPaths(t.s, o.InstanceSpec):
 		return refuse(ErrStale, "the user id of %s was reserved meanwhile", o.Service)

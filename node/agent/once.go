@@ -49,8 +49,8 @@ func (i *instances) onlyAttempt(r state.Instance, next int) (attempt int, err er
 	return next, durable.WriteFile(note, []byte(want), 0o600)
 }
 
-// hasUsedItsStart reports whether the error of a start shows that the program was launched.
-func hasUsedItsStart(err error) bool {
+// showsLaunch reports whether the error of a start shows that the program was launched.
+func showsLaunch(err error) bool {
 	return errors.As(err, new(*activate.ExitedError)) || errors.As(err, new(*activate.NotReadyError)) || errors.As(err, new(*keeper.ExecError))
 }
 

@@ -31,7 +31,19 @@ type oneOffCommandTracker struct {
 	running  map[*oneOffCommand]bool
 	excluded map[stateName]int
 
-	attended sync.Map // the records in State.OneOffs whose command has arrived, by key; the value is their *process.OneOff while they run, then their state.EndOneOff
+	attended sync.Map // the attendance of each record in State.OneOffs whose command has arrived, by key
+}
+
+// attendance says how far a recorded command has come on this node.
+type attendance struct {
+	started *process.OneOff  // set while its container runs
+	end     *state.EndOneOff // set from its end until State has that end
+}
+
+func (all *oneOffCommandTracker) attendanceOf(key string) (a attendance, hasArrived bool) {
+	value, _ := all.attended.Load(key)
+	a, hasArrived = value.(attendance)
+	return a, hasArrived
 }
 
 type oneOffCommand struct {
@@ -57,7 +69,7 @@ type OneOffCommand struct {
 // RunOneOff runs a command in a temporary instance that resembles r but gets no connections, and records its end. r is a deployed instance, or one of
 // State.OneOffs.
 func (a *Agent) RunOneOff(ctx context.Context, r state.Instance, c OneOffCommand) (code int, err error) {
-	if _, isTaken := a.instances.oneOffs.attended.LoadOrStore(c.Record, nil); isTaken && c.Record != "" {
+	if _, isTaken := a.instances.oneOffs.attended.LoadOrStore(c.Record, attendance{}); isTaken && c.Record != "" {
 		return 0, &api.Error{Code: api.CodeConflict, Where: r.Service, Message: "another command already uses this container"}
 	}
 	code, err = a.runOneOff(ctx, r, "", c)
@@ -120,7 +132,7 @@ func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string
 		defer started.Outcome.Close()
 	}
 	if err == nil && ctx.Err() == nil {
-		i.oneOffs.attended.CompareAndSwap(c.Record, nil, &started)
+		i.oneOffs.attended.CompareAndSwap(c.Record, attendance{}, attendance{started: &started})
 		code, err = c.Run(ctx, started)
 	}
 	return code, cmp.Or(context.Cause(ctx), err)
@@ -128,9 +140,8 @@ func (a *Agent) runOneOff(ctx context.Context, r state.Instance, layerDir string
 
 // RunningOneOff returns a container of State.OneOffs that runs on this node, or nil.
 func (a *Agent) RunningOneOff(key string) *process.OneOff {
-	value, _ := a.instances.oneOffs.attended.Load(key)
-	started, _ := value.(*process.OneOff)
-	return started
+	known, _ := a.instances.oneOffs.attendanceOf(key)
+	return known.started
 }
 
 // EndOneOff ends a command of State.OneOffs in the name of a person, and reports whether it ran.

@@ -93,9 +93,9 @@ func (a *Agent) followDetached(ctx context.Context, note detachedNote) (processI
 		o.writes = append(o.writes, stateName{note.System, service})
 	}
 	_ = i.oneOffs.add(o) // nothing is excluded before the agent's first step
-	i.oneOffs.attended.Store(note.Record, nil)
+	i.oneOffs.attended.Store(note.Record, attendance{})
 	if started, err := i.oneOffs.programs.Running(ctx, o.processID); err == nil {
-		i.oneOffs.attended.Store(note.Record, &started)
+		i.oneOffs.attended.Store(note.Record, attendance{started: &started})
 	}
 	if note.EndsOffline {
 		go a.cancelOneOffWhenOffline(running, end)

@@ -54,7 +54,7 @@ func (a *Agent) ForgetOneOff(key string) { a.endOneOff(state.EndOneOff{Key: key}
 // endOneOff proposes the end of a command. If that fails, endAbandonedOneOffs proposes it again.
 func (a *Agent) endOneOff(end state.EndOneOff) {
 	attended := &a.instances.oneOffs.attended
-	attended.Store(end.Key, end)
+	attended.Store(end.Key, attendance{end: new(end)})
 	if !a.cfg.Replica.State().IsUpgraded() {
 		end = state.EndOneOff{Key: end.Key}
 	}
@@ -65,14 +65,10 @@ func (a *Agent) endOneOff(end state.EndOneOff) {
 
 // endAbandonedOneOffs ends the records whose command has never come, has ended with an earlier agent, or has ended without a quorum.
 func (a *Agent) endAbandonedOneOffs(ctx context.Context) {
-	unreported := func(key string) (end state.EndOneOff, isAttended bool) {
-		value, isKnown := a.instances.oneOffs.attended.Load(key)
-		end, hasEnded := value.(state.EndOneOff)
-		return end, isKnown && !hasEnded
-	}
+	tracker := &a.instances.oneOffs
 	unattended := func() (keys []string) {
 		for o := range a.cfg.Replica.State().Commands("") {
-			if _, isAttended := unreported(o.Key); !isAttended && o.Node == a.cfg.Node {
+			if known, hasArrived := tracker.attendanceOf(o.Key); (!hasArrived || known.end != nil) && o.Node == a.cfg.Node {
 				keys = append(keys, o.Key)
 			}
 		}
@@ -81,8 +77,8 @@ func (a *Agent) endAbandonedOneOffs(ctx context.Context) {
 	a.takeOverCommandsOnce(ctx)
 	began := time.Now()
 	isOver := func(key string) bool {
-		end, _ := unreported(key)
-		return end.Key != "" || a.cfg.Replica.State().OneOffs.At(key).Since.Before(began)
+		known, _ := tracker.attendanceOf(key)
+		return known.end != nil || a.cfg.Replica.State().OneOffs.At(key).Since.Before(began)
 	}
 	for ctx.Err() == nil {
 		wait.While(ctx, a.cfg.Replica.Watch, func() bool { return len(unattended()) == 0 })
@@ -99,13 +95,14 @@ func (a *Agent) endAbandonedOneOffs(ctx context.Context) {
 			if !slices.Contains(before, key) || ctx.Err() != nil {
 				continue
 			}
-			end, _ := unreported(key)
-			if o := a.cfg.Replica.State().OneOffs.At(key); end.Key == "" {
-				end = state.EndOneOff{Key: key, Exit: &state.Exit{Code: state.ExitUnknown, At: time.Now().UTC(), Reason: reasonCallerGone}}
+			known, _ := tracker.attendanceOf(key)
+			end := known.end
+			if o := a.cfg.Replica.State().OneOffs.At(key); end == nil {
+				end = &state.EndOneOff{Key: key, Exit: &state.Exit{Code: state.ExitUnknown, At: time.Now().UTC(), Reason: reasonCallerGone}}
 				a.removeTemporaryData(a.instances.dir.state(o.System, temporaryDataPrefix+filepath.Base(key)))
 				a.cfg.emit("run", o.InstanceSpec, "%s", describeEndOfCommand(end.Exit))
 			}
-			a.endOneOff(end)
+			a.endOneOff(*end)
 		}
 	}
 }

@@ -160,7 +160,7 @@ func (a *Agent) startFailed(ctx context.Context, r state.Instance, err error) {
 	if h := a.instances.healthCheckOf(&r.InstanceSpec); h != nil && h.Retries > 0 && r.Phase == state.Starting && errors.As(err, new(*activate.NotReadyError)) {
 		f.Attempts = reconcile.StartAttempts // the check has had its retries
 	}
-	if errors.As(err, &regressionError{}) || r.RunsOnce() && hasUsedItsStart(err) {
+	if errors.As(err, &regressionError{}) || r.RunsOnce() && showsLaunch(err) {
 		f.Attempts = reconcile.StartAttempts
 	}
 	if f.Early = errors.As(err, &earlyStartError{}); f.Early {

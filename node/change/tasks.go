@@ -112,21 +112,8 @@ func (n *Deployer) await(ctx context.Context, done func(*state.State) bool) (s *
 func (n *Tasks) Delete(ctx context.Context, req api.GCRequest) (api.GC, error) {
 	system, id := cluster.SystemOf(req.System), cmp.Or(req.Proposal, rand.Text())
 	if req.Proposal == "" {
-		k := state.Task{ID: id, By: access.Asker(ctx, ""), Deletion: &state.Deletion{Services: req.Services, KeepsSystem: req.KeepsSystem}}
-		if req.Planned != nil {
-			k.Deletion.Services = nil
-			for _, planned := range req.Planned.States {
-				k.Deletion.Services = append(k.Deletion.Services, planned.Service)
-			}
-			k.Deletion.Services = slices.Compact(slices.Sorted(slices.Values(k.Deletion.Services)))
-		}
-		for err := error(&api.Error{Code: api.CodeStale}); err != nil; err = n.beginTask(ctx, system, k) {
-			if api.CodeOf(err) != api.CodeStale {
-				return api.GC{}, err
-			}
-			if _, err := n.await(ctx, func(s *state.State) bool { return !s.Tasks.At(system).IsOpen() }); err != nil {
-				return api.GC{}, err
-			}
+		if err := n.beginTaskAfterOpenOne(ctx, system, state.Task{ID: id, By: access.Asker(ctx, ""), Deletion: deletionOf(req)}); err != nil {
+			return api.GC{}, err
 		}
 	}
 	s, err := n.Cluster.Read(ctx)
@@ -146,6 +133,31 @@ func (n *Tasks) Delete(ctx context.Context, req api.GCRequest) (api.GC, error) {
 		done = api.GC{States: []api.CollectedState{}, Snapshots: []api.DroppedSnapshot{}, Unreached: []string{}, Packages: []api.CollectedPackages{}}
 	}
 	return done, nil
+}
+
+// deletionOf limits a deletion to the services that its plan has shown, if there was a plan.
+func deletionOf(req api.GCRequest) *state.Deletion {
+	services := req.Services
+	if req.Planned != nil {
+		services = nil
+		for _, planned := range req.Planned.States {
+			services = append(services, planned.Service)
+		}
+		services = slices.Compact(slices.Sorted(slices.Values(services)))
+	}
+	return &state.Deletion{Services: services, KeepsSystem: req.KeepsSystem}
+}
+
+// beginTaskAfterOpenOne waits for its turn, because a system has one open task at a time.
+func (n *Tasks) beginTaskAfterOpenOne(ctx context.Context, system string, k state.Task) error {
+	for {
+		if err := n.beginTask(ctx, system, k); api.CodeOf(err) != api.CodeStale {
+			return err
+		}
+		if _, err := n.await(ctx, func(s *state.State) bool { return !s.Tasks.At(system).IsOpen() }); err != nil {
+			return err
+		}
+	}
 }
 
 // callDeleted asks the leader what it has deleted for a system and the id of a task.

@@ -37,10 +37,10 @@ func (c *Client) Events(ctx context.Context, query api.EventQuery) iter.Seq2[api
 	if !query.Follow || c.Login() == nil {
 		return first
 	}
-	return followStream(ctx, c, first, func() iter.Seq2[api.Event, error] {
+	return followEvents(ctx, c, first, func() iter.Seq2[api.Event, error] {
 		query.Tail = -1
 		return c.API.Events(ctx, query)
-	}, func(e api.Event) (string, time.Time) { return e.Node, e.At })
+	})
 }
 
 // AccessLog is like API.AccessLog. With a login, a query that continues an earlier one is retried through another manager if it fails.
@@ -109,14 +109,13 @@ func (p eventPosition) isAfter(other eventPosition) bool {
 	return cmp.Or(p.at.Compare(other.at), p.count-other.count) > 0
 }
 
-// followStream yields the items of a stream. If the stream breaks, it resumes with an overlapping stream, and skips the items that it has already
-// yielded. The items from each source must be ordered by time.
-func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, error], resume func() iter.Seq2[T, error],
-	origin func(T) (source string, at time.Time)) iter.Seq2[T, error] {
+// followEvents yields the events of a stream. If the stream breaks, it resumes with an overlapping stream, and skips the events that it has already
+// yielded. The events of each node must be ordered by time.
+func followEvents(ctx context.Context, c *Client, items iter.Seq2[api.Event, error], resume func() iter.Seq2[api.Event, error]) iter.Seq2[api.Event, error] {
 	shown, since := map[string]eventPosition{}, time.Now()
 	var floor time.Time // the start time of the current stream; zero for the first
 	oldest := since     // older items were not asked for
-	return repeatWhenBroken(ctx, c, func(yield func(T, error) bool) {
+	return repeatWhenBroken(ctx, c, func(yield func(api.Event, error) bool) {
 		defer func() { items, floor = resume(), since }()
 		before, read := maps.Clone(shown), map[string]eventPosition{}
 		for item, err := range items {
@@ -124,7 +123,7 @@ func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, erro
 				yield(item, err)
 				return
 			}
-			source, at := origin(item)
+			source, at := item.Node, item.At
 			place := read[source].next(at)
 			if read[source] = place; at.Before(floor) || !floor.IsZero() && at.Before(oldest) || !place.isAfter(before[source]) {
 				continue
