@@ -140,6 +140,8 @@ func instancesOn(status api.Status, node string) (left, staying []string) {
 		case i.Container == types.Job && i.Phase == api.PhaseDone: // only the record of its last run, which never moves
 		case i.Phase == "failed":
 			left = append(left, fmt.Sprintf("%s (%s: %s)", cmp.Or(i.Label, i.Service), i.Phase, i.Reason))
+		case i.StaysDown:
+			left = append(left, cmp.Or(i.Label, i.Service)+" (exited)")
 		default:
 			left = append(left, cmp.Or(i.Label, i.Service)+" ("+i.Phase+")")
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/api/message/label"
 )
 
 func newHistoryCommand(c *console) *cobra.Command {
@@ -55,7 +56,11 @@ func (c *console) showHistory(ctx context.Context, query api.HistoryQuery) error
 	}
 	text := renderHistory(entries, c.now(), c.paint(), c.wrapWidth())
 	if i := slices.IndexFunc(entries, func(e api.HistoryEntry) bool { return e.Generation == query.Generation }); i >= 0 {
-		text += renderGeneration(query.System, entries[i], c.paint(), c.wrapWidth())
+		if client, err := c.client(); err == nil && len(entries[i].Snapshots) > 0 {
+			status, _ := client.Status(ctx, query.System, false) // without it, volumes are shown under the names of their services
+			c.learnLabels(status)
+		}
+		text += renderGeneration(query.System, entries[i], c.labels, c.paint(), c.wrapWidth())
 		text += c.projectDiff(ctx, query.System, entries[i])
 	}
 	_, err = fmt.Fprint(c.out, text)
@@ -80,7 +85,7 @@ func (c *console) readHistory(ctx context.Context, query api.HistoryQuery) ([]ap
 	return entries, err
 }
 
-func renderGeneration(system string, e api.HistoryEntry, p painter, width int) string {
+func renderGeneration(system string, e api.HistoryEntry, labels label.Set, p painter, width int) string {
 	var text string
 	switch {
 	case e.Diff == nil:
@@ -96,9 +101,9 @@ func renderGeneration(system string, e api.HistoryEntry, p painter, width int) s
 	var saved []string
 	for _, service := range state.SortedKeys(e.Snapshots) {
 		if n := e.Snapshots[service]; n == 0 {
-			saved = append(saved, "none of "+service)
+			saved = append(saved, "none of "+labels.Of(service))
 		} else {
-			saved = append(saved, service+"@"+number(n))
+			saved = append(saved, labels.Of(service)+"@"+number(n))
 		}
 	}
 	if len(saved) > 0 {
@@ -142,7 +147,7 @@ func imageChanges(changes []api.Change) string {
 	var images []string
 	for _, c := range changes {
 		if c.Image != "" {
-			images = append(images, c.Service+" "+c.Image)
+			images = append(images, cmp.Or(c.Label, c.Service)+" "+c.Image)
 		}
 	}
 	if len(images) == 0 {

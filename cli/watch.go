@@ -51,6 +51,9 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 	case errors.Is(context.Cause(ctx), errTimeout):
 		return last, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("generation %d has not finished within %s; the deployment continues", d.Generation, timeout),
 			Hint: "to see its progress: isonomia status; to cancel it: isonomia abort"}
+	case ctx.Err() != nil && d.DeletesData():
+		return last, &api.Error{Code: api.CodeFailed, Message: "stopped watching; the cluster goes on stopping the services, and then deletes their data",
+			Hint: "to see its progress: isonomia status"}
 	case ctx.Err() != nil:
 		return last, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("stopped watching; generation %d is still being deployed", d.Generation),
 			Hint: "to see its progress: isonomia status; to cancel it: isonomia abort"}

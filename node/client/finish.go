@@ -66,6 +66,9 @@ func (c *Client) checkServicesOfDeadNodes(d *Deployment) error {
 	return nil
 }
 
+// DeletesData reports whether the cluster deletes data once the deployment has ended.
+func (d *Deployment) DeletesData() bool { return d.deletes != nil }
+
 func (c *Client) awaitDataDeletion(ctx context.Context, d *Deployment) (*api.GC, error) {
 	req := api.GCRequest{System: d.System, Services: d.deletes.Services, Undeployed: true, KeepsSystem: d.deletes.KeepsSystem, Proposal: d.proposal}
 	gc, err := c.API.GC(ctx, req)
@@ -73,10 +76,12 @@ func (c *Client) awaitDataDeletion(ctx context.Context, d *Deployment) (*api.GC,
 		gc, err = c.API.GC(ctx, req)
 	}
 	switch {
+	case err != nil && ctx.Err() != nil:
+		return nil, &api.Error{Code: api.CodeFailed, Message: "stopped waiting; the cluster goes on deleting the data", Hint: "see isonomia status"}
 	case isTransient(err):
-		return nil, cmp.Or(ctx.Err(), amendError(err, "", "everything is stopped, and the cluster goes on deleting the data; see isonomia status"))
+		return nil, amendError(err, "", "everything is stopped, and the cluster goes on deleting the data; see isonomia status")
 	case err != nil:
-		return nil, cmp.Or(ctx.Err(), amendError(err, "", "everything is stopped; to delete the data, run the command again"))
+		return nil, amendError(err, "", "everything is stopped; to delete the data, run the command again")
 	}
 	return &gc, gc.Failure()
 }
