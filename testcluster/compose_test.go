@@ -63,6 +63,9 @@ func TestCompose_Long(t *testing.T) {
 	says(t, p.cli("run", "--workdir", "/new/directory", "setup", "--", "pwd"), 0, "/new/directory")
 	says(t, p.cli("run", "setup", "--", "echo looked > /data/setup; echo looked > /unused/file; exit 7"), 7)
 	p.prints("web", "cat /data/setup", "looked")
+	for range 12 { // the record of a quick command's end must not be taken for an interruption
+		says(t, p.cli("run", "--detach", "--no-deps", "setup", "--", "true"), 0)
+	}
 	deployed(t, p.cli("run", "setup"))
 	says(t, p.cli("run", "--entrypoint", "sh -ec", "setup", "--", "cat /data/setup /unused/file"), 0, "done\nlooked")
 	says(t, cli(t, p.node, "logs", "web"), ExitFailed, "--system")

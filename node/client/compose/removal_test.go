@@ -54,33 +54,37 @@ func TestDown(t *testing.T) {
 		all := slices.DeleteFunc(strings.Fields(names), func(name string) bool { return name == "dir-pg" }) // the server pg stands for it
 		return slices.Sorted(slices.Values(all))
 	}
+	runCommand := func(d *Deployed) { d.OneOffVolumes = []string{"volume-cache"} }
 	for line, c := range map[string]struct {
 		undeploy, delete, refusal string
 		edit                      func(*Deployed)
 	}{
-		"":                                    {undeploy: ofBase},
-		"--remove-orphans":                    {undeploy: ofBase + ofTools},
-		"--profile":                           {undeploy: ofBase + ofDebug},
-		"-v":                                  {undeploy: ofBase, delete: "db web volume-cache volume-db"},
-		"-v --remove-orphans":                 {undeploy: ofBase + ofTools, delete: "db web volume-both volume-cache volume-db"},
-		"-v --tools":                          {undeploy: "tool volume-own volume-theirs", delete: "tool volume-own"},
-		"web":                                 {undeploy: "web path-srv"},
-		"-v web":                              {undeploy: "web path-srv volume-cache", delete: "web volume-cache"},
-		"-v debug":                            {undeploy: ofDebug, delete: ofDebug},
-		"-v pg":                               {undeploy: "pg"},
-		"-v ./pg":                             {undeploy: "pg", delete: "pg"},
-		"-v dir-uploads":                      {undeploy: "web dir-uploads path-srv", delete: "dir-uploads"},
-		"-v web volume-ext":                   {undeploy: "web path-srv volume-ext", delete: "web volume-ext"},
-		"-v volume-both":                      {refusal: "other Compose files"},
-		"-v /srv":                             {refusal: "never removes or deletes the host path /srv"},
-		"-v cache":                            {undeploy: "web path-srv volume-cache", delete: "volume-cache"},
-		"cache":                               {refusal: "no service, volume or mount cache"}, // without -v, the history that may have such a service is not read
-		"-v --no-files":                       {undeploy: ofBase + ofTools + ofDebug, delete: "db web tool volume-both volume-cache volume-db volume-own" + ofDebug},
-		"-v --no-files --when-down":           {delete: "db web tool volume-both volume-cache volume-db volume-own" + ofDebug, edit: func(d *Deployed) { d.Down = true }},
-		"-v --when-down":                      {delete: "db web volume-both volume-cache volume-db", edit: func(d *Deployed) { d.Down = true }},
-		"-v --no-files --none-stored":         {refusal: "whether volume cache is external", edit: func(d *Deployed) { d.Project = nil }},
-		"-v --none-stored":                    {undeploy: ofBase, delete: "db web volume-cache volume-db", edit: func(d *Deployed) { d.Project = nil }},
-		"-v --edited-to-be-no-longer-outside": {undeploy: ofBase, delete: "db web volume-cache volume-db"},
+		"":                                       {undeploy: ofBase},
+		"--remove-orphans":                       {undeploy: ofBase + ofTools},
+		"--profile":                              {undeploy: ofBase + ofDebug},
+		"-v":                                     {undeploy: ofBase, delete: "db web volume-cache volume-db"},
+		"-v --remove-orphans":                    {undeploy: ofBase + ofTools, delete: "db web volume-both volume-cache volume-db"},
+		"-v --tools":                             {undeploy: "tool volume-own volume-theirs", delete: "tool volume-own"},
+		"web":                                    {undeploy: "web path-srv"},
+		"-v web":                                 {undeploy: "web path-srv volume-cache", delete: "web volume-cache"},
+		"-v debug":                               {undeploy: ofDebug, delete: ofDebug},
+		"-v pg":                                  {undeploy: "pg"},
+		"-v ./pg":                                {undeploy: "pg", delete: "pg"},
+		"-v dir-uploads":                         {undeploy: "web dir-uploads path-srv", delete: "dir-uploads"},
+		"-v web volume-ext":                      {undeploy: "web path-srv volume-ext", delete: "web volume-ext"},
+		"-v volume-both":                         {refusal: "other Compose files"},
+		"-v --beside-a-command":                  {undeploy: strings.Replace(ofBase, " volume-cache", "", 1), delete: "db web volume-db", edit: runCommand},
+		"-v cache --beside-a-command":            {refusal: "isonomia kill --one-off", edit: runCommand},
+		"-v --remove-orphans --beside-a-command": {undeploy: ofBase + ofTools, delete: "db web volume-both volume-cache volume-db", edit: runCommand},
+		"-v /srv":                                {refusal: "never removes or deletes the host path /srv"},
+		"-v cache":                               {undeploy: "web path-srv volume-cache", delete: "volume-cache"},
+		"cache":                                  {refusal: "no service, volume or mount cache"}, // without -v, the history that may have such a service is not read
+		"-v --no-files":                          {undeploy: ofBase + ofTools + ofDebug, delete: "db web tool volume-both volume-cache volume-db volume-own" + ofDebug},
+		"-v --no-files --when-down":              {delete: "db web tool volume-both volume-cache volume-db volume-own" + ofDebug, edit: func(d *Deployed) { d.Down = true }},
+		"-v --when-down":                         {delete: "db web volume-both volume-cache volume-db", edit: func(d *Deployed) { d.Down = true }},
+		"-v --no-files --none-stored":            {refusal: "whether volume cache is external", edit: func(d *Deployed) { d.Project = nil }},
+		"-v --none-stored":                       {undeploy: ofBase, delete: "db web volume-cache volume-db", edit: func(d *Deployed) { d.Project = nil }},
+		"-v --edited-to-be-no-longer-outside":    {undeploy: ofBase, delete: "db web volume-cache volume-db"},
 	} {
 		words := strings.Fields(line)
 		down := Down{History: slices.Clone(deployed), Volumes: slices.Contains(words, "-v"), RemoveOrphans: slices.Contains(words, "--remove-orphans")}
@@ -106,6 +110,9 @@ func TestDown(t *testing.T) {
 		}
 		if !slices.Equal(sorted(strings.Join(got.Undeploy, " ")), sorted(c.undeploy)) || !slices.Equal(sorted(strings.Join(got.Delete, " ")), sorted(c.delete)) {
 			t.Errorf("down %s removes %q, deletes %q and keeps %q", line, got.Undeploy, got.Delete, state.SortedKeys(got.Kept))
+		}
+		if line == "-v --beside-a-command" && got.Kept["cache"] != KeptForCommand {
+			t.Errorf("down %s gives the reasons %v", line, got.Kept)
 		}
 	}
 }
