@@ -1029,7 +1029,7 @@ func (s *sim) parse(src state.Source) (m *config.Model, diags config.Diagnostics
 //soak:simulation
 func TestSimulation(t *testing.T) {
 	hasOneThread(t)
-	simulateSeeds(t, 0, quickSeeds, 184, 338, 978, 1680, 1805, 1875) // these found circles, a state stored under a running instance, and a late SwitchOff
+	simulateSeeds(t, 0, quickSeeds, 2, 184, 338, 978, 1680, 1805, 1875) // these found a needless move, circles, a state stored under a running instance, and a late SwitchOff
 }
 
 const quickSeeds = 2

@@ -67,7 +67,11 @@ func standingInstances(s *state.State, system string) (wanted []state.InstanceSp
 		if was := s.Instances.Ref(old.Key); was != nil && (!was.Obsolete || was.Phase.Alive()) {
 			continue
 		}
-		for _, now := range s.ServiceInstances(system, old.Service) {
+		all := s.ServiceInstances(system, old.Service)
+		if slices.ContainsFunc(all, func(now state.Instance) bool { return !now.Obsolete && now.Slot() == old.Slot() }) {
+			continue // it was replaced in its place, and an instance elsewhere is an additional one
+		}
+		for _, now := range all {
 			hasMoved := now.Index == old.Index && !slices.ContainsFunc(wanted, func(r state.InstanceSpec) bool { return r.Slot() == now.Slot() })
 			serves := !now.Obsolete && now.Phase == state.Active && now.Spec.Timeline == old.Spec.Timeline
 			if hasMoved && serves && query.SameProgram(now.InstanceSpec, old) {
