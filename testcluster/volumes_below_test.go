@@ -31,9 +31,9 @@ func TestHostPathsBecomeVolumes_Long(t *testing.T) {
 	says(t, p.up(services("n2", counts)+below), ExitFailed, "isonomia node allow n2 --allow-owners /tmp/site/data")
 	deployed(t, n2.CLI(t.Context(), command[1:]...))
 
-	says(t, p.up(services("n2", "exit 1")+below), ExitRolledBack, "Starting app again")
+	says(t, p.up(services("n2", "exit 1")+below), ExitRolledBack, "the cluster first stops app")
 	p.prints("app", "echo later > /data/inner/new; cat /data/inner/new", "later")
-	says(t, p.up(services("n1", counts)+below), 0, "Stopping app")
+	says(t, p.up(services("n1", counts)+below), 0, "the cluster first stops app")
 	written := strings.TrimSpace(onNode("tail -n 1 /tmp/site/data/count").Stdout)
 	p.prints("app", "grep -nx "+written+" /data/count; stat -c %u:%a /data; cat /etc/app.conf", written+":"+written+" 1000:700 green")
 	p.prints("reader", "cat /mnt/key /mnt/new", "kept later")
