@@ -74,7 +74,7 @@ func TestDown(t *testing.T) {
 		"-v web volume-ext":                      {undeploy: "web path-srv volume-ext", delete: "web volume-ext"},
 		"-v volume-both":                         {refusal: "other Compose files"},
 		"-v --beside-a-command":                  {undeploy: strings.Replace(ofBase, " volume-cache", "", 1), delete: "db web volume-db", edit: runCommand},
-		"-v cache --beside-a-command":            {refusal: "isonomia kill --one-off", edit: runCommand},
+		"-v cache --beside-a-command":            {refusal: "used by a one-off command", edit: runCommand},
 		"-v --remove-orphans --beside-a-command": {undeploy: ofBase + ofTools, delete: "db web volume-both volume-cache volume-db", edit: runCommand},
 		"-v /srv":                                {refusal: "never removes or deletes the host path /srv"},
 		"-v cache":                               {undeploy: "web path-srv volume-cache", delete: "volume-cache"},
@@ -111,7 +111,7 @@ func TestDown(t *testing.T) {
 		if !slices.Equal(sorted(strings.Join(got.Undeploy, " ")), sorted(c.undeploy)) || !slices.Equal(sorted(strings.Join(got.Delete, " ")), sorted(c.delete)) {
 			t.Errorf("down %s removes %q, deletes %q and keeps %q", line, got.Undeploy, got.Delete, state.SortedKeys(got.Kept))
 		}
-		if line == "-v --beside-a-command" && got.Kept["cache"] != KeptForCommand {
+		if line == "-v --beside-a-command" && got.Kept["volume-cache"] != KeptForCommand {
 			t.Errorf("down %s gives the reasons %v", line, got.Kept)
 		}
 	}
