@@ -94,8 +94,11 @@ func (n *Restorer) awaitTakenOver(ctx context.Context, system, service string) e
 	failure := func(what string) error {
 		return &api.Error{Code: api.CodeFailed, Where: service, Message: service + " was taken over, but " + what, Hint: "The cluster keeps trying, so do not repeat the take-over. See isonomia status."}
 	}
-	isToCome := func(r health.Remedy) bool { return r.Action != health.RemedyStartNode }
-	isPartial, patience := slices.ContainsFunc(health.Remedies(parsed.Model, n.Cluster.Raft.State(), system, time.Now()), isToCome), placementPatience
+	s := n.Cluster.Raft.State()
+	isToCome := func(r state.Instance) bool {
+		return r.Service != service && !r.IsMirror() && reconcile.IsStranded(s, r)
+	}
+	isPartial, patience := slices.ContainsFunc(s.SystemInstances(system), isToCome), placementPatience
 	if isPartial {
 		patience = partialPlacementPatience
 	}
