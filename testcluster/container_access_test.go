@@ -76,7 +76,7 @@ func TestSidecar_Long(t *testing.T) {
 		return accessService("peer", "n1", peer, tunnel+"volumes: ['/dev/net/tun:/dev/net/tun'], ports: ['51820:51820/udp']") +
 			published.Replace(accessService("vpn", "n2", vpn, tunnel+"devices: [/dev/net/tun], container_name: tunnel, ports: ['7001:8080'], environment: [V="+version+"]")) +
 			accessService("app", "[n1, n2]", "httpd -p 8080 -h /etc; while :; do "+fetch+" >> /data/seen || sleep 0.01; done",
-				"network_mode: 'container:tunnel', user: app, restart: 'no', volumes: ['data:/data'], depends_on: {setup: {condition: service_completed_successfully}}") +
+				"network_mode: 'container:tunnel', user: app, volumes: ['data:/data'], depends_on: {setup: {condition: service_completed_successfully}}") +
 			"  setup: {image: ./image.tar, command: ['chmod 777 /data'], volumes: ['data:/data']}\n" +
 			accessService("other", "n2", "exec httpd -f -h /etc", "init: false") + "volumes: {data: {}}\n"
 	}

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -11,7 +12,8 @@ import (
 func (t *translator) defaultRestartPolicy(s *service) string {
 	runsImagesServer := len(s.image.Ports) > 0 && s.Command == nil && s.Entrypoint == nil
 	isNeeded := slices.ContainsFunc(t.services, func(other *service) bool { _, depends := other.DependsOn[s.Name]; return depends })
-	isServer := len(s.Ports)+len(s.Expose)+len(s.ingressEntries) > 0 || s.hasHealthCheck() || runsImagesServer || isNeeded
+	listener := cmp.Or(s.networkOwner, s) // a container that joins another's network has its ports there
+	isServer := len(listener.Ports)+len(listener.Expose)+len(listener.ingressEntries)+len(s.ingressEntries) > 0 || s.hasHealthCheck() || runsImagesServer || isNeeded
 	policy, other := types.RestartPolicyNo, types.RestartPolicyOnFailure
 	if isServer && !t.project.Selection.AbortsOnExit || s.isReplicatedPostgres() {
 		policy, other = other, policy
