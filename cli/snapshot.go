@@ -362,6 +362,9 @@ func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreReq
 		}
 	}
 	if !wanted[0].TakeOver {
+		for i := range wanted {
+			wanted[i].Continues = i > 0
+		}
 		_, err = runRequestsOnNode(ctx, client, api.StepRestore, wanted, note)
 		return done, err
 	}

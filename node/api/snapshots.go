@@ -88,6 +88,9 @@ type RestoreRequest struct {
 	TakeOver bool `json:"take_over,omitempty"`
 	// MoreFollow says that another take-over follows. Without it, the answer to a take-over waits until the services run.
 	MoreFollow bool `json:"more_follow,omitempty"`
+	// Continues says that the same command has restored other data already. The request then goes before waiting deployments, and waits for a running
+	// one as long as that takes.
+	Continues bool `json:"continues,omitempty"`
 	// Force has a take-over not wait for the end of the service's lease. The caller knows that its machine is off.
 	Force bool   `json:"force,omitempty"`
 	By    string `json:"by,omitempty"` // see DeployRequest

@@ -191,6 +191,8 @@ type Submission struct {
 	Useless string `json:"useless,omitempty"`
 
 	isOfTask bool // it is a step of an accepted command, so it has had its turn and its approval
+	// Continues is api.RestoreRequest.Continues.
+	Continues bool `json:"continues,omitempty"`
 }
 
 // planRequest composes the request on a State.
@@ -260,6 +262,9 @@ func (n *Deployer) ComposeHere(ctx context.Context, req Submission) (api.DeployR
 	n.queues.admitted.RLock()
 	defer n.queues.admitted.RUnlock()
 	sys, first := s.Systems.At(system), n.queues.waitsFor(s, system, u.draft.Kind, req.Ticket, time.Now())
+	if req.Continues {
+		first = n.queues.busyWith(s, system, u.draft.Kind, time.Now())
+	}
 	switch {
 	case u.same && req.Deletes != nil: // an earlier undeploy has removed the services, or is removing them
 		return api.DeployReply{System: system, Generation: sys.Generation, Intent: sys.Intent, Unchanged: true},

@@ -133,7 +133,7 @@ func (n *Restorer) Promote(ctx context.Context, req api.PromoteRequest) (out api
 }
 
 func (n *Restorer) switchOver(ctx context.Context, s *state.State, d reconcile.PromotePlan, by string) error {
-	rep, err := n.planAndDeploy(ctx, switchoverRequest(s, d), by, nil)
+	rep, err := n.planAndDeploy(ctx, Submission{PlanRequest: switchoverRequest(s, d), By: by}, nil)
 	if err != nil {
 		return err
 	}

@@ -161,7 +161,7 @@ func (n *Restorer) restore(ctx context.Context, req api.RestoreRequest) (api.Res
 			return api.Restored{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: the worker %s has been upgraded, and cannot lead a restore", self.Name),
 				Hint: fmt.Sprintf("Run the command on an upgraded manager, or add --node %s.", self.Name)}
 		}
-		return n.restoreAsDeployment(ctx, s, []reconcile.RestorePlan{p}, req.By)
+		return n.restoreAsDeployment(ctx, s, []reconcile.RestorePlan{p}, req)
 	})
 }
 

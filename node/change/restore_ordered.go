@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/plan/diff"
 	"github.com/isonomia-mesh/isonomia/model/reconcile"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -78,7 +79,7 @@ func planRestoreOnNamedNode(s *state.State, p reconcile.RestorePlan, why string)
 
 // restoreAsDeployment restores the data of several services on their present nodes, as one deployment. The services that use the data stop first, and their clients
 // wait. If one restore fails, all are rolled back.
-func (n *Restorer) restoreAsDeployment(ctx context.Context, s *state.State, plans []reconcile.RestorePlan, by string) (api.Restored, error) {
+func (n *Restorer) restoreAsDeployment(ctx context.Context, s *state.State, plans []reconcile.RestorePlan, asked api.RestoreRequest) (api.Restored, error) {
 	began := time.Now().UTC()
 	var sources []state.Snapshot
 	changes := map[string]*api.HostPathChange{}
@@ -101,7 +102,7 @@ func (n *Restorer) restoreAsDeployment(ctx context.Context, s *state.State, plan
 	for _, source := range sources[1:] {
 		req.With = append(req.With, api.Store{Service: source.Service, Generation: source.Generation})
 	}
-	rep, err := n.planAndDeploy(ctx, req, by, func(now *state.State) error {
+	rep, err := n.planAndDeploy(ctx, Submission{PlanRequest: req, By: asked.By, Continues: asked.Continues}, func(now *state.State) error {
 		if r, err := reconcile.StateInstance(now, req.System, req.Services[0]); err == nil && r.Halted != "" && plans[0].Instance.Halted == "" {
 			return HaltedError(r.Service, r.Halted) // stopped meanwhile, and the deployment would start it
 		}
@@ -173,7 +174,8 @@ func restorePlanRequest(s *state.State, r state.Instance, snap state.Snapshot) a
 }
 
 // planAndDeploy plans and deploys a request. It retries if the plan has become stale. check, if set, may refuse the State of each attempt.
-func (n *Restorer) planAndDeploy(ctx context.Context, req api.PlanRequest, by string, check func(*state.State) error) (rep api.DeployReply, err error) {
+func (n *Restorer) planAndDeploy(ctx context.Context, req Submission, check func(*state.State) error) (rep api.DeployReply, err error) {
+	const attempts, retryPause = 3, 200 * time.Millisecond
 	for attempt := 1; ; attempt++ {
 		s, err := n.Cluster.Read(ctx)
 		if err == nil && check != nil {
@@ -182,14 +184,17 @@ func (n *Restorer) planAndDeploy(ctx context.Context, req api.PlanRequest, by st
 		if err != nil {
 			return rep, err
 		}
-		c, err := planChange(s, req, nil)
+		c, err := planChange(s, req.PlanRequest, nil)
 		if err != nil {
 			return rep, err
 		}
-		rep, err = n.Deployer.submit(ctx, Submission{Origin: n.Cluster.Self, PlanRequest: req, Proposal: rand.Text(),
-			Base: c.plan.Base, Digest: c.plan.Digest, By: by})
-		if e := (*api.Error)(nil); !errors.As(err, &e) || e.Code != api.CodeStale || attempt == 3 {
+		req.Origin, req.Proposal, req.Base, req.Digest = n.Cluster.Self, rand.Text(), c.plan.Base, c.plan.Digest
+		rep, err = n.Deployer.submit(ctx, req)
+		if e := (*api.Error)(nil); !errors.As(err, &e) || e.Code != api.CodeStale || attempt == attempts && !req.Continues {
 			return rep, err
+		}
+		if attempt >= attempts {
+			wait.For(ctx, retryPause)
 		}
 	}
 }
@@ -323,7 +328,7 @@ func (n *Restorer) restoreTogether(ctx context.Context, asked api.RestoreRequest
 		}
 		plans = append(plans, p)
 	}
-	return n.restoreAsDeployment(ctx, s, plans, req.By)
+	return n.restoreAsDeployment(ctx, s, plans, asked)
 }
 
 // addSnapshotGroupMembers adds the services that are restored together with source, and warns if the snapshots are from different times.

@@ -61,8 +61,8 @@ func (q *deployQueues) ask(s *state.State, req api.TurnRequest, now time.Time) {
 	}
 }
 
-// waitsFor describes what a change has to wait for; "" = nothing.
-func (q *deployQueues) waitsFor(s *state.State, system, kind, ticket string, now time.Time) string {
+// busyWith describes the work under way that a change has to wait for; "" = nothing.
+func (q *deployQueues) busyWith(s *state.State, system, kind string, now time.Time) string {
 	if g, running := state.RunningChange(s, system, kind); running {
 		return describeRunningChange(g)
 	}
@@ -74,6 +74,16 @@ func (q *deployQueues) waitsFor(s *state.State, system, kind, ticket string, now
 	if q.deletions.HoldUp(system, kind, now) {
 		return "the deletion of undeployed data"
 	}
+	return ""
+}
+
+// waitsFor is like busyWith, and also counts the deployments that are waiting already.
+func (q *deployQueues) waitsFor(s *state.State, system, kind, ticket string, now time.Time) string {
+	if work := q.busyWith(s, system, kind, now); work != "" {
+		return work
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	if first, waits := q.bySystem[system].Ahead(ticket, now); waits && isQueued(kind) {
 		return "a deployment by " + first.By + " that was waiting first"
 	}
