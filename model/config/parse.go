@@ -209,6 +209,8 @@ func (p *parser) decode(files []*hcl.File) {
 			p.ids(b)
 		case "distribution":
 			p.distribution(b)
+		case "previews":
+			p.readPreviewsBlock(b)
 		}
 	}
 	p.readIngresses(blocks)

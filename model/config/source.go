@@ -28,6 +28,7 @@ type Model struct {
 	Inventory    map[string]*NodeDecl // by node name: from inventories; Nodes overrides it
 	IDs          map[string]IDRanges  // by resource: "ports", "uids"; absent means the defaults
 	Distribution Distribution
+	Previews     Previews
 	Edition      Edition
 	Language     state.SourceLanguage
 

@@ -26,7 +26,7 @@ type Attribute struct {
 
 // Blocks has all blocks, by name. "model" is the top level of a file. A block that differs inside another block is named "OUTER INNER".
 var Blocks = byName(
-	Block{Name: "model", Blocks: []string{"service", "ingress", "variable", "locals", "node", "ids", "distribution"}, Attributes: []Attribute{
+	Block{Name: "model", Blocks: []string{"service", "ingress", "variable", "locals", "node", "ids", "distribution", "previews"}, Attributes: []Attribute{
 		{"system", "the name of the system, unless `--system` is given", `"shop"`, "`\"default\"`"},
 		{"expose", "the default `expose` setting for all ports: see [Who can connect](../guides/NETWORK.md#who-can-connect)", `"cluster"`, "`\"public\"`"},
 	}},
@@ -35,7 +35,7 @@ var Blocks = byName(
 		{"description", "what the service is for, as plain text for `isonomia document` and the dashboard. Changing it restarts nothing", `"Takes orders."`, "none"},
 		{"group", "the group under which diagrams and the service catalogue show the service; `/` separates nested groups. Changing the group restarts nothing", `"Shop/Data"`, "none"},
 		{"anonymise", "a command that removes personal data from [copies](../recipes/PREVIEWS.md) of a Compose project", `["bin/anonymise"]`, "none"},
-		{"in_previews", "what a copy gets of the service's data: `\"empty\"` or `\"unchanged\"`", `"empty"`, "depends on the anonymiser"},
+		{"in_previews", "what a copy gets of the service's data: `\"empty\"`, `\"unchanged\"` or `\"anonymised\"`", `"empty"`, "depends on the anonymiser"},
 		{"package", "where the service's files come from: see [Packages](../models/PACKAGES.md#packages). The service cannot write to these files", `"./greeter"`, "none"},
 		{"unpack", "`false`: the file that `package` names is not unpacked, and becomes the only file of the package", `false`, "`true`"},
 		{"image", "instead of a package, a container image: see [Images](../models/PACKAGES.md#images)", `"nginx:1.28"`, "none"},
@@ -243,6 +243,11 @@ var Blocks = byName(
 		{"minimize", "for `optimal`: `\"load\"`, `\"cost\"` or `\"links\"`", `"cost"`, "`\"load\"`"},
 		{"move_cost", "for the strategy `optimal`: also move a service that could stay, if that improves `minimize` by more than this amount", `100`, "a service that can stay is not moved"},
 		{"cost", "the name of the node attribute that holds a node's price", `"price"`, "`\"cost\"`"},
+	}},
+	Block{Name: "previews", Attributes: []Attribute{
+		{"generate", "variables that get random values in a copy", `["SECRET_KEY"]`, "only the logins of databases"},
+		{"domain", "the domain under which the copies are published", `"previews.example.org"`, "that of each host"},
+		{"outgoing", "whether a copy may connect to the internet", `true`, "`false`"},
 	}},
 	Block{Name: "distribution constraint", Attributes: []Attribute{
 		{"services", "the services that the constraint applies to", `["web"]`, "all"},

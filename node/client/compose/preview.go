@@ -12,7 +12,6 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/previews"
-	"github.com/isonomia-mesh/isonomia/model/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -21,8 +20,7 @@ import (
 // volumes in place of host paths, no schedules, and none of the values in .env.
 
 const (
-	keyAnonymise          = "anonymise"
-	keyInPreviews         = "in_previews"
+	keyPreviews           = "previews"
 	keyScheduleInPreviews = "schedule_in_previews"
 )
 
@@ -121,12 +119,12 @@ func (c *Copy) renameInRules(rules []any) []any {
 	return rules
 }
 
-// NamesAnonymiser reports whether a service of the files, in any profile, has an anonymiser.
-func (m *Model) NamesAnonymiser() bool {
-	return slices.ContainsFunc(slices.Concat(query.SortedValues(m.project.spec.AllServices()), m.project.scaledToZero), func(s types.ServiceConfig) bool {
-		settings, _ := s.Extensions[extensionKey].(map[string]any)
-		return settings[keyAnonymise] != nil
-	})
+// writePreviewSettings writes what a project allows its copies. A copy passes nothing on to copies of its own.
+func (t *translator) writePreviewSettings() {
+	settings := t.parseNestedMapping(t.defaults, keyPreviews, blockAttributeNames(keyPreviews)...)
+	if len(settings.values) > 0 && t.project.copy == nil {
+		t.writeBlock(settings.at, keyPreviews, "", func() { t.copyAttributes(settings, blockAttributeNames(keyPreviews)...) })
+	}
 }
 
 // turnOffSchedules gives a copy's scheduled jobs no container, because they would send production's mails and invoices once more.
@@ -142,16 +140,6 @@ func (p *Project) turnOffSchedules() {
 			p.spec.Services[name] = s
 		}
 	}
-}
-
-// writeAnonymiser writes the command that anonymises the copies of a project. A text is a script, which fails if any of its commands does.
-func (t *translator) writeAnonymiser(s *service) {
-	if script, ok := s.extension.values[keyAnonymise].(string); ok {
-		t.writeAttribute(s.extension.at.withKeys(keyAnonymise), keyAnonymise, []string{"/bin/sh", "-ec", script})
-	} else {
-		t.copyAttributes(s.extension, keyAnonymise)
-	}
-	t.copyAttributes(s.extension, keyInPreviews)
 }
 
 // valueOfCopy returns a random value for a password that a copy needs and lacks. It refuses any other variable that only .env has, because the copy

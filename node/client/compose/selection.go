@@ -359,7 +359,7 @@ func (s *blockSelector) addDependencies(b *modelBlock) {
 func (s *blockSelector) writeModel(blocks []*modelBlock) {
 	d := &s.project.deployed
 	fromFiles, labelHosts := &element{}, map[bool][]string{false: s.labelHosts, true: d.LabelHosts}
-	s.tree, s.labelHosts = &element{body: s.tree.all("system")}, nil
+	s.tree, s.labelHosts = &element{body: slices.Concat(s.tree.all("system"), s.tree.all(keyPreviews))}, nil
 	for _, b := range blocks {
 		if s.tree.body = append(s.tree.body, b.tree); !b.isDeployed {
 			fromFiles.body = append(fromFiles.body, b.tree)

@@ -134,7 +134,7 @@ func (p *Project) translate(images map[string]image.Config, labelsError string) 
 
 func (t *translator) writeProject(images map[string]image.Config) {
 	spec := t.project.spec
-	t.defaults = t.parseXIsonomia(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyHostPaths, keyVolumesBelow, keyTraefikLabels)
+	t.defaults = t.parseXIsonomia(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyHostPaths, keyVolumesBelow, keyTraefikLabels, keyPreviews)
 	t.hostPathChoices = t.readHostPathChoices()
 	t.refuseListsOfPasswords()
 	for _, name := range state.SortedKeys(spec.Services) {
@@ -152,6 +152,7 @@ func (t *translator) writeProject(images map[string]image.Config) {
 	t.readTraefikRoutes()
 	t.Translation.TraefikLabels = t.appliesLabelsByDefault()
 	t.writeAttribute(keyPath{"name"}, "system", toValidModelName(spec.Name))
+	t.writePreviewSettings()
 	for _, s := range t.services {
 		t.writeService(s)
 	}
