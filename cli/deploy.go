@@ -430,6 +430,8 @@ func addDeployOptionFlags(cmd *cobra.Command, o *client.DeployOptions) {
 	addEditFlags(cmd, o)
 	flags.StringVar(&o.CopyOf, "copy-of", "", "make a new system an anonymised copy of this `SYSTEM`, with its own passwords and host names")
 	_ = cmd.RegisterFlagCompletionFunc("copy-of", cobra.NoFileCompletions)
+	flags.StringArrayVarP(&o.Variables, "env", "e", nil, "give a copy your shell's variable `NAME`, or NAME=VALUE (repeatable)")
+	_ = cmd.RegisterFlagCompletionFunc("env", cobra.NoFileCompletions)
 	flags.Func("ttl", "remove a new system or a copy with all its data after this `DURATION`, such as 3d; 0 ends the expiry", func(text string) error {
 		ttl, err := parseAge(text)
 		o.TTL = &ttl

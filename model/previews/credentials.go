@@ -8,14 +8,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-var (
-	credentialName = regexp.MustCompile(`(?i)PASS(WORD|WD|PHRASE)?($|_)|PW$|SECRET|TOKEN|SALT|(^|_)(API)?KEY($|_BASE)`)
-	// login matches a URL with a user, and a connection string with a password. One of its groups is the password, if there is one.
-	login = regexp.MustCompile(`^[\w+:]+://[^/:]*(?::([^/]*))?@|(?i)(?:^|[?&; ])(?:password|pwd)='?([^&; ']+)`)
-)
-
-// IsCredentialName reports whether a variable of that name usually holds a password or a key.
-func IsCredentialName(name string) bool { return credentialName.MatchString(name) }
+// login matches a URL with a user, and a connection string with a password. One of its groups is the password, if there is one.
+var login = regexp.MustCompile(`^[\w+:]+://[^/:]*(?::([^/]*))?@|(?i)(?:^|[?&; ])(?:password|pwd)='?([^&; ']+)`)
 
 // HasLogin reports whether a value is a URL or a connection string that logs in.
 func HasLogin(value string) bool { return login.MatchString(value) }
@@ -38,12 +32,8 @@ func withoutEscapes(password string) string {
 func SharedCredentials(ofCopy, ofSource map[string][]byte) (shared []string) {
 	passwords := map[string]bool{}
 	for name, value := range ofSource {
-		switch password := passwordIn(string(value)); {
-		case state.IsSealedText(name): // a text of the Compose files, which the copy has too
-		case password != "":
-			passwords[withoutEscapes(password)] = true
-		case IsCredentialName(name):
-			passwords[withoutEscapes(string(value))] = true
+		if !state.IsSealedText(name) { // the copy has the texts of the Compose files too
+			passwords[withoutEscapes(cmp.Or(passwordIn(string(value)), string(value)))] = true
 		}
 	}
 	for _, name := range state.SortedKeys(ofCopy) {

@@ -19,7 +19,7 @@ func TestCopyMustNotHaveAPasswordOfItsSource(t *testing.T) {
 		{"MAIL_PASSWORD", "letters", true},
 		{"key", "of a file", true},
 		{"DSN", "https://abc@errors.test/1", true},
-		{"DB_PASSWORD", "shop", false},
+		{"DB_PASSWORD", "shop", true},
 		{"DB_PASSWORD", "written", false},
 		{"UNSET_TOKEN", "", false},
 		{"MAIL_URL", "smtp://me:own@mail", false},

@@ -4,37 +4,29 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/external"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Claims are what a source has outside of itself. A copy is deployed from the same Compose file, and must take none of them.
-type Claims struct {
-	Hosts     []string
-	Ports     []int    // the numbers that it publishes
-	Networks  []string // those that it shares with other systems
-	HostPaths []string // those to which it writes
-}
-
-// ClaimsOf returns the claims of a source's model.
-func ClaimsOf(m *config.Model) (c Claims) {
-	for _, in := range m.Ingresses {
-		c.Hosts = append(c.Hosts, in.Hosts...)
+// WhyNotForCopy returns why a copy cannot use something outside of itself, or "" if it can.
+func WhyNotForCopy(use external.NewUse, names Naming, source string) string {
+	switch {
+	case use.Kind == external.UseHost && !names.IsOwn(use.Name):
+		return "its name for that is " + names.Host(use.Name)
+	case use.Kind == external.UseHost && names.Check(use.Name) != nil:
+		return names.Check(use.Name).Error()
+	case use.Kind == external.UseHost || external.OnlyDescribesMachine(use.Use):
+		return ""
+	case use.Kind == external.UsePath:
+		return "it gets no files of a node"
+	case use.Kind == external.UseNetwork:
+		return "it has only networks of its own"
+	case use.Kind == external.UseAnyHost:
+		return "it has only host names of its own"
+	case slices.Contains(use.Systems, source):
+		return source + " uses that"
 	}
-	for _, svc := range m.Services {
-		for _, port := range svc.Ports {
-			if port.Assign == state.PortFixed {
-				c.Ports = append(c.Ports, port.Number)
-			}
-		}
-		if svc.Network != nil {
-			c.Networks = append(c.Networks, svc.Network.Shared...)
-		}
-		if svc.HostPath != "" {
-			c.HostPaths = append(c.HostPaths, svc.HostPath)
-		}
-	}
-	c.Networks = slices.Compact(slices.Sorted(slices.Values(c.Networks)))
-	return c
+	return ""
 }
 
 // WhoMustNotSeeRawData returns a user or token that may deploy a system, and may have only anonymised copies of source. It returns "" if there is none.

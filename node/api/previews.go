@@ -13,13 +13,14 @@ type Preview struct {
 	Expires time.Time `json:"expires,omitzero"` // then the system is removed with all its data
 }
 
-// CopySource is the system of which a project is a copy, with what it has outside of itself. The copy takes none of that.
+// CopySource is the system of which a project is a copy, with what its deployed files allow the copy.
 type CopySource struct {
-	System    string   `json:"system"`
-	Hosts     []string `json:"hosts,omitempty"`
-	Ports     []int    `json:"ports,omitempty"`
-	Networks  []string `json:"networks,omitempty"`
-	HostPaths []string `json:"host_paths,omitempty"`
+	System string   `json:"system"`
+	Hosts  []string `json:"hosts,omitempty"`
+	// Domain replaces the domains of the copy's host names.
+	Domain string `json:"domain,omitempty"`
+	// Generate names the variables that get random values.
+	Generate []string `json:"generate,omitempty"`
 	// Anonymised says that the source's deployment has an anonymiser.
 	Anonymised bool `json:"anonymised,omitempty"`
 	// MayRead says that the caller may read the source's data and secrets.

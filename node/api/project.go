@@ -124,6 +124,7 @@ type projectInputNames struct {
 	Unapplied   []string          `json:"unapplied"`
 	LabelHosts  []string          `json:"label_hosts"`
 	Definitions map[string]string `json:"definitions"`
+	FromShell   []string          `json:"from_shell,omitempty"`
 }
 
 // Outline returns the names of the project's files and variables, without their texts and values. It returns nil for nil.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -67,19 +66,20 @@ func describeCopySource(s *state.State, system, copyOf string) (*api.CopySource,
 	}
 	out := &api.CopySource{System: terms.Preview.CopyOf}
 	if m, err := sourceModel(s, out.System); err == nil { // a source that is gone has nothing to protect
-		c := previews.ClaimsOf(m)
-		out.Hosts, out.Ports, out.Networks, out.HostPaths = c.Hosts, c.Ports, c.Networks, c.HostPaths
-		out.Anonymised = previews.HasAnonymiser(m)
+		out.Hosts, out.Domain, out.Generate, out.Anonymised = previews.HostsOf(m), m.Previews.Domain, m.Previews.Generate, previews.HasAnonymiser(m)
 	}
 	return out, nil
 }
 
-// checkApartFromSource refuses a copy that could change or disturb what its source has, even if the caller may deploy both.
+// checkApartFromSource refuses a copy that would take or read something outside of itself, even if the caller may allow that to other systems.
 func checkApartFromSource(s *state.State, system string, uses []external.NewUse) error {
-	source := s.Previews.At(system).CopyOf
+	source, _ := describeCopySource(s, system, "") // only a new source can be refused
+	if source == nil {
+		return nil
+	}
 	for _, use := range uses {
-		if isHarmless := use.ReadOnly || use.Kind == external.UseHost; slices.Contains(use.Systems, source) && !isHarmless {
-			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: %s is a copy of %s, and cannot share %s with it", system, source, use),
+		if why := previews.WhyNotForCopy(use, previews.Naming{System: system, Domain: source.Domain, Hosts: source.Hosts}, source.System); why != "" {
+			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: %s is a copy of %s, and cannot use %s: %s", system, source.System, use, why),
 				Hint: "Leave that out or replace it, in an override file that you give with -f."}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/internal/text/words"
@@ -21,7 +22,7 @@ func (p *preparation) loadProject(ctx context.Context, opts compose.Options) (*M
 	if err := p.checkForCompose(); err != nil {
 		return nil, err
 	}
-	opts.Services = p.Services
+	opts.Services, opts.Passed = p.Services, slices.Concat(opts.Passed, p.Variables)
 	system := p.change.Request.System
 	if !p.FromCluster && p.System == "" {
 		if name, known := compose.SystemOf(opts); known { // reads only the name, because loading needs the variables that this system stores

@@ -78,7 +78,7 @@ func (p *preparation) sendMounts(ctx context.Context, mounts []*compose.ProjectF
 			return m.wrapError(err)
 		}
 		if all = append(all, m); len(m.Withheld) > 0 && !p.withoutLocalFiles[m.Service] {
-			p.change.Notes = append(p.change.Notes, words.OneLine(fmt.Sprintf("the copy gets %s without what may be values or raw data of its source: %s. To send one of them, write !NAME into %s there",
+			p.change.Notes = append(p.change.Notes, words.OneLine(fmt.Sprintf("the copy gets %s without what git does not track: %s. To send one of them, write !NAME into %s there",
 				m.Shown, suggest.Listing(state.SortedKeys(m.Withheld)), ignore.File)))
 		}
 	}

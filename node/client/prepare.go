@@ -59,6 +59,8 @@ type DeployOptions struct {
 	// CopyOf makes a new system a copy of another one. After TTL, a new system or a copy is removed with all its data; 0 ends the expiry.
 	CopyOf string
 	TTL    *time.Duration
+	// Variables has the entries of -e: see compose.Options.Passed.
+	Variables []string
 
 	// These say what becomes of edits of mounted files and directories in which containers have changed something.
 	CopyEdits, ForgetEdits bool

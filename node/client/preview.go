@@ -5,31 +5,26 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"path"
-	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/previews"
 	"github.com/isonomia-mesh/isonomia/model/query"
-	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
-	"github.com/isonomia-mesh/isonomia/node/client/ignore"
 )
 
 // This file has the client's part in deploying a copy of another system. The cluster decides which data the copy may get, and in which form.
 
 // checkOwnCredentials refuses a copy that has a password or key of its source. For a caller who may not read those, the answer would reveal them.
 func (p *preparation) checkOwnCredentials(ctx context.Context) error {
-	found, err := p.API.Compare(ctx, api.CompareRequest{System: p.source.System, CredentialsOfCopy: p.model.Compose.Credentials()})
+	found, err := p.API.Compare(ctx, api.CompareRequest{System: p.source.System, CredentialsOfCopy: p.model.Compose.Credentials(ctx)})
 	if err != nil || len(found.Shared) == 0 {
 		return err
 	}
 	return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: the copy would get a password or key of %s, in %s", p.source.System, strings.Join(found.Shared, ", ")),
-		Hint: "Give the copy its own values with --env-file, and its own env_file and secrets in an override file."}
+		Hint: "Give the copy other values, or leave these out so that it gets random ones."}
 }
 
 // planCopy chooses the volumes that get the source's data, and says so in the plan.
@@ -52,11 +47,11 @@ func (p *preparation) planCopy(ctx context.Context) error {
 	var filled []string
 	for _, v := range plan.Volumes {
 		name := p.nameOfData(v.Service)
-		switch origin, err := p.originOf(ctx, v); {
-		case err != nil:
+		switch isCode, err := p.model.Compose.GetsLocalFiles(v.Service); {
+		case err != nil && !v.IsDatabase:
 			return err
-		case origin == fromCheckout:
-			p.change.Notes = append(p.change.Notes, fmt.Sprintf("%s gets the files of this checkout, and no data of %s", name, p.CopyOf))
+		case isCode && !v.IsDatabase:
+			p.change.Notes = append(p.change.Notes, fmt.Sprintf("%s gets the files of this checkout that git tracks, and no data of %s", name, p.CopyOf))
 			continue
 		case v.IsFilled():
 			p.copied, filled = append(p.copied, v.CopyVolume), append(filled, name)
@@ -101,39 +96,6 @@ func (p *preparation) askWhatIsCopied(ctx context.Context) (api.CopyPlan, error)
 		}
 	}
 	return plan, err
-}
-
-// origin says whose files a volume of a copy gets.
-type origin int
-
-const (
-	fromSource origin = iota // which may be none
-	fromCheckout
-)
-
-// placeholderFiles are tracked only so that git keeps their directory.
-var placeholderFiles = []string{".gitkeep", ".keep", ".gitignore"}
-
-// originOf tells a mounted path with the project's code from one with data. Local files that git does not track may be either: a build's output,
-// or the raw data that the source was once given.
-func (p *preparation) originOf(ctx context.Context, v api.CopiedVolume) (origin, error) {
-	local := p.model.Compose.Data[v.Service].Dir
-	if local == "" || v.IsDatabase {
-		return fromSource, nil
-	}
-	tracked, others := ignore.Git{Dir: filepath.Dir(local)}.Split(ctx, filepath.Base(local))
-	isCode := func(name string) bool { return !slices.Contains(placeholderFiles, path.Base(name)) }
-	switch {
-	case slices.ContainsFunc(state.SortedKeys(tracked), isCode):
-		return fromCheckout, nil
-	case !v.MayBeCode || len(tracked) > 0 && len(others) == 0:
-		return fromSource, nil
-	case !p.source.Anonymised:
-		return fromCheckout, nil
-	}
-	return fromSource, &api.Error{Code: api.CodeConflict,
-		Message: fmt.Sprintf("nothing was changed: %s has files that git does not track, which may be raw data of %s", p.nameOfData(v.Service), p.CopyOf),
-		Hint:    "If they belong to the application, mount them with :ro, or commit them. If they are data, run the command in a fresh checkout."}
 }
 
 // announceCopiedVolumes makes the plan treat the copied volumes as imports. fillCopy makes those once the plan is approved.

@@ -221,6 +221,11 @@ func OwningSystems(use Use, others map[string][]Use) (systems []string) {
 var commonMachineInfoPaths = []string{"/etc/localtime", "/etc/timezone", "/etc/os-release", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/etc/machine-id",
 	"/etc/passwd", "/etc/group", "/etc/ssl/certs", "/usr/share", "/usr/lib", "/usr/bin", "/lib/modules", "/sys"}
 
+// OnlyDescribesMachine reports whether a use only reads general information about a node, such as its time zone.
+func OnlyDescribesMachine(u Use) bool {
+	return u.isMount() && u.ReadOnly && rights.IsWithin(u.Name, commonMachineInfoPaths...)
+}
+
 // exposesDataOfOtherUse reports whether the use u gives access to the data or traffic behind another system's use, theirs.
 func (u Use) exposesDataOfOtherUse(theirs Use) bool {
 	if u.Kind != theirs.Kind {

@@ -82,7 +82,7 @@ func (t *translator) resolveNetworkMode(s *service) {
 	at, owner := s.at.withKeys("network_mode"), t.resolveNetworkOwner(s)
 	switch mode := s.NetworkMode; {
 	case mode == "" || mode == "bridge" || mode == "default":
-	case owner.NetworkMode == "host" && !owner.isReplicatedPostgres() && t.shouldApplyOptionalSetting(owner, t.deployedSetting(owner, "host_network") != nil, allowsHostNetwork):
+	case owner.NetworkMode == "host" && t.project.copy == nil && !owner.isReplicatedPostgres() && t.shouldApplyOptionalSetting(owner, t.deployedSetting(owner, "host_network") != nil, allowsHostNetwork):
 		s.hostNetwork = true
 	case mode == "host":
 		t.addWarning(at, "List any other ports under ports, and call other services by name. localhost is the container itself, and broadcasts do not reach the container. "+

@@ -17,6 +17,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/isonomia-mesh/isonomia/internal/bigtemp"
 	"github.com/isonomia-mesh/isonomia/internal/startup"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -34,6 +35,7 @@ type Build struct {
 	flags      []string
 	env        []string // environment variables with the values of variables, so that flags need only their names
 	dockerfile string   // the text of an inline Dockerfile
+	copyFiles  *copyFiles
 }
 
 // Inputs returns a text that is equal for builds that give the same image.
@@ -49,6 +51,9 @@ type Prebuilt struct{ Tag, ID string }
 
 // prebuiltID returns the ID of the image that waits for s, which gets that of maker, or "" if there is none or it is to be built anew.
 func (t *translator) prebuiltID(s, maker *service) string {
+	if t.project.copy != nil && t.project.deployed.Model == "" { // that build could not know that it was for a copy
+		return ""
+	}
 	if image := t.project.Prebuilt[s.name]; image.Tag == t.imageTag(maker) && t.project.KeepsBuilds && maker.PullPolicy != types.PullPolicyBuild {
 		return image.ID
 	}
@@ -193,7 +198,7 @@ func (t *translator) newBuild(s *service) *Build {
 	if c == nil {
 		return b
 	}
-	b.Context, b.dockerfile = c.Context, c.DockerfileInline
+	b.Context, b.dockerfile, b.copyFiles = c.Context, c.DockerfileInline, t.project.copyFiles
 	flag := func(name string, values ...string) {
 		for _, value := range slices.Sorted(slices.Values(values)) {
 			if value != "" {
@@ -225,6 +230,8 @@ func (t *translator) newBuild(s *service) *Build {
 		from := "src=" + secret.File
 		if secret.External {
 			t.addError(at.withKeys("secrets"), "Define the secret with file or environment instead of external.", "a build cannot read the external secret %s", ref.Source)
+		} else if t.project.copyFiles.withholdsValues(secret.File) {
+			t.addError(at.withKeys("secrets"), t.project.copyFiles.hintToName(secret.File), notTrackedMessage, t.displayPath(secret.File))
 		} else if secret.File == "" {
 			from, b.env = "env="+variable, append(b.env, variable+"="+t.variables.revealPasswords(t.placeholderForSecret(ref.Source)))
 		}
@@ -301,6 +308,16 @@ func (program Builder) is(name string) bool {
 func (program Builder) Build(ctx context.Context, b *Build, opts BuildOptions) error {
 	if b.Context == "" {
 		return nil
+	}
+	if b.copyFiles != nil {
+		temp, err := os.MkdirTemp(bigtemp.Dir(), "isonomia-build-")
+		if err != nil {
+			return err
+		}
+		defer func() { _ = os.RemoveAll(temp) }() // the system cleans up what is left
+		if b, err = b.staged(temp); err != nil {
+			return err
+		}
 	}
 	build := []string{"build", "--platform=" + opts.Platform}
 	for _, tag := range opts.Tags {

@@ -47,7 +47,7 @@ func (s *service) startsAsRoot() bool {
 func (t *translator) recordExistingData(s *storageService, hasFiles bool) {
 	if hasFiles {
 		s.data.Dir, s.data.Shown = s.path, t.displayPath(s.path)
-		s.data.Source = (&ProjectFiles{Path: s.path, projectDir: t.project.Dir, copy: t.project.copy}).Source
+		s.data.Source = (&ProjectFiles{Path: s.path, IsVolume: true, projectDir: t.project.Dir, copyFiles: t.project.copyFiles}).Source
 	}
 	t.Data[s.name] = s.data
 }

@@ -26,7 +26,7 @@ func (p *Project) DeployedMounts(services []string) (all []*ProjectFiles) {
 		if !isMount || !isUsed {
 			continue
 		}
-		files := &ProjectFiles{Service: s.Name, Path: filepath.Join(p.Dir, filepath.FromSlash(shown)), Shown: shown, IsVolume: s.Type == types.Volume, projectDir: p.Dir, copy: p.copy}
+		files := &ProjectFiles{Service: s.Name, Path: filepath.Join(p.Dir, filepath.FromSlash(shown)), Shown: shown, IsVolume: s.Type == types.Volume, projectDir: p.Dir, copyFiles: p.copyFiles}
 		files.IsFile = d.Paths[p.storedPathKey(files.Path)].Kind == filePath
 		if info, err := os.Stat(files.Path); err == nil && info.IsDir() != files.IsFile && d.Packages[files.PackageKey()] != "" {
 			all = append(all, files)

@@ -59,6 +59,10 @@ func (t *translator) readSmallFile(at keyPath, path string, read func(string) ([
 	if t.project.fromCluster {
 		return "", os.ErrNotExist
 	}
+	if t.project.copyFiles.withholdsValues(path) {
+		t.addError(at, t.project.copyFiles.hintToName(path), notTrackedMessage, t.displayPath(path))
+		return "", nil
+	}
 	raw, err := read(path)
 	return string(raw), err
 }

@@ -212,7 +212,7 @@ func (t *translator) writeIngresses() {
 	byHost := map[string][]ingressEntry{}
 	for _, s := range t.services {
 		for _, e := range s.ingressEntries {
-			e = t.project.copy.renameHosts(e)
+			e = t.renameHosts(e)
 			byHost[strings.ToLower(e.host)] = append(byHost[strings.ToLower(e.host)], e)
 		}
 	}

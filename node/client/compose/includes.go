@@ -99,6 +99,8 @@ func (p *Project) readReferencedFile(doc yamlDocument, n *yaml.Node, outer, inne
 		p.addErrorAtNode(doc, n, "Download the file into the project directory, and include that copy.", "only local files can be included")
 	case !p.mayLoaderReadFile(file):
 		p.addErrorAtNode(doc, n, needsCheckoutHint, "a project that is deployed from the files stored in the cluster cannot include a file by its absolute path")
+	case p.copyFiles.withholdsFile(file):
+		p.addErrorAtNode(doc, n, p.copyFiles.hintToName(file), notTrackedMessage, name)
 	case name != "" && isFile(file): // the Compose loader reports missing files
 		p.readDocument(file, sourceRange(doc.file, n), inner)
 	}
@@ -125,6 +127,10 @@ func (p *Project) scopeOfInclude(doc yamlDocument, item, firstPath *yaml.Node, o
 	for _, file := range files {
 		if !p.mayLoaderReadFile(file) {
 			p.addErrorAtNode(doc, item, needsCheckoutHint, "a project that is deployed from the files stored in the cluster cannot include an env file by its absolute path")
+			continue
+		}
+		if p.copyFiles.withholdsValues(file) { // the Compose loader would read it by itself
+			p.addErrorAtNode(doc, item, "Run the command in a fresh checkout, or give this include an env_file that git tracks. "+p.copyFiles.hintToName(file), notTrackedMessage, p.storedPathKey(file))
 			continue
 		}
 		if !slices.Contains(p.includedEnvFiles, file) {

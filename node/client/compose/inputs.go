@@ -46,6 +46,8 @@ type storedTranslationInputs struct {
 	LabelHosts []string `json:"label_hosts,omitempty"`
 	// Definitions has the digests of the deployed services, by their names in the model.
 	Definitions map[string]definitionDigest `json:"definitions,omitempty"`
+	// FromShell names the variables of the shell that a copy gets.
+	FromShell []string `json:"from_shell,omitempty"`
 
 	// These are only used while the inputs are being built.
 	usedSecrets map[string]bool  // the secrets that the model refers to
@@ -148,7 +150,7 @@ func (p *Project) ReadInputs() map[string][]byte {
 func (m *Model) collectTranslationInputs() *storedTranslationInputs {
 	p := m.project
 	in := &storedTranslationInputs{Name: p.spec.Name, Dir: filepath.ToSlash(p.Dir), Profiles: p.profiles, Builds: m.builtTags, Unapplied: m.unapplied, LabelHosts: m.labelHosts,
-		Paths: map[string]storedPath{}, Definitions: m.deployedDefinitions()}
+		Paths: map[string]storedPath{}, Definitions: m.deployedDefinitions(), FromShell: p.copyVariables.fromShell}
 	home, _ := os.UserHomeDir() // if there is no home directory, the Compose loader has not expanded ~ either
 	if in.Home = filepath.ToSlash(home); p.fromCluster {
 		in.Dir, in.Home = p.deployed.Dir, p.deployed.Home

@@ -42,7 +42,6 @@ func (p *Project) LostVariables() []LostVariable {
 			lost = append(lost, LostVariable{name, file})
 		}
 	}
-	lost = slices.DeleteFunc(lost, p.isOwnPassword)
 	slices.SortFunc(lost, func(a, b LostVariable) int { return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Name, b.Name)) })
 	return slices.Compact(lost)
 }

@@ -46,7 +46,7 @@ func (t *translator) sharedNetworks(s *service) (names []string) {
 // sharedName returns the name by which other projects join a network, or "" if the network is the project's own.
 func (t *translator) sharedName(key string) string {
 	n := t.project.spec.Networks[key]
-	if !bool(n.External) && n.Name == t.project.spec.Name+"_"+key || t.project.copy.leavesNetwork(n.Name) {
+	if !bool(n.External) && n.Name == t.project.spec.Name+"_"+key || t.project.copy != nil {
 		return ""
 	}
 	return n.Name
@@ -97,6 +97,7 @@ var hostNamePattern = startup.LazyRegexp(`^([a-z0-9]([\w-]{0,61}[a-z0-9])?(\.\b|
 
 func (t *translator) hostAliases(s *service) (aliases []string) {
 	add := func(at keyPath, name string) { // at is nil for an implicit alias, such as the hostname or default container name, which gets no warnings
+		name = t.withOwnHosts(name)
 		lower := strings.ToLower(name)
 		_, parent, _ := strings.Cut(lower, ".")
 		switch owner := t.nameOwners[lower]; {
@@ -157,7 +158,7 @@ func (t *translator) writePorts(s *service) {
 	}
 	if s.NetworkMode == "host" {
 		for _, n := range portNumbers(slices.Concat(s.Expose, s.image.Ports)) {
-			ports[n] = portBlock{at: s.at.withKeys("network_mode"), number: n, public: true, endpoints: []string{"tcp", "udp"}}
+			ports[n] = portBlock{at: s.at.withKeys("network_mode"), number: t.project.copy.port(n), public: true, endpoints: []string{"tcp", "udp"}}
 		}
 	}
 	if exposed := portNumbers(s.Expose); s.isReplicatedPostgres() && len(ports) == 0 && len(exposed) > 0 { // a replicated database is reachable only at a declared port

@@ -36,7 +36,9 @@ type Options struct {
 	EnvFiles []string // env files to read instead of .env
 	Profiles []string
 	Environ  []string // the shell's variables, in the format of os.Environ
-	Implied  string   // generated Compose text to use if Dir has no Compose file
+	// Passed has the entries of -e, each NAME or NAME=VALUE. A copy gets no other variables of the shell.
+	Passed  []string
+	Implied string // generated Compose text to use if Dir has no Compose file
 	// ProjectDir is the flag --project-directory. It replaces Dir and the first file's directory as the base of relative paths, .env and the name.
 	ProjectDir string
 	// Services are the services named on the command line. As in Docker, naming a service enables its profiles.
@@ -107,7 +109,9 @@ type Project struct {
 	withoutReplicas    []string                 // the services with a scale of 0
 	scaledToZero       []types.ServiceConfig    // their definitions, which spec lacks
 
-	copy *Copy // nil unless the project is deployed as a copy
+	copy          *Copy // nil unless the project is deployed as a copy
+	copyFiles     *copyFiles
+	copyVariables copyVariables
 
 	oneOff           *OneOff
 	localOneOffPaths []string // the sources of its mounts that are on this machine
@@ -187,7 +191,7 @@ func (p *Project) readProjectFilesWith(opts Options, load func(Options, types.Co
 	p.lost.areKept = !opts.RemoveVariables && !p.fromCluster
 	p.variables.project = p.projectVariables(opts, true)
 	details.Environment = p.variables.revealAll(p.variables.project)
-	if err := load(opts, details); err != nil {
+	if err := load(opts, details); !p.reportMissingVariables() && err != nil {
 		p.reportLoaderError(err)
 	}
 }
@@ -195,6 +199,7 @@ func (p *Project) readProjectFilesWith(opts Options, load func(Options, types.Co
 // readDocuments reads the YAML files and the project's variables, for the Compose loader. It returns opts with the files that are read by default.
 func (p *Project) readDocuments(opts Options) (Options, types.ConfigDetails) {
 	p.Dir = absPath(opts.Dir)
+	p.findFilesOfCopy()
 	if p.impliedText = opts.Implied; p.impliedText != "" {
 		opts.Files = []string{generatedComposeFileName}
 	}
@@ -202,11 +207,12 @@ func (p *Project) readDocuments(opts Options) (Options, types.ConfigDetails) {
 		p.deployed.Name = "" // forget the deployed project's name, because it would make the command act on another system
 	}
 	p.namedEnvFiles = opts.EnvFiles
-	if dotEnv := firstExistingFile(opts.Dir, []string{defaultEnvFile}); len(opts.EnvFiles) == 0 && dotEnv != "" && !p.fromCluster && p.copy == nil {
+	if dotEnv := firstExistingFile(opts.Dir, []string{defaultEnvFile}); !p.copyFiles.withholdsValues(dotEnv) && len(opts.EnvFiles) == 0 && dotEnv != "" && !p.fromCluster {
 		opts.EnvFiles = []string{dotEnv}
 	}
 	opts.EnvFiles = p.withMissingEnvFiles(opts.EnvFiles, len(p.namedEnvFiles) > 0)
 	details := types.ConfigDetails{WorkingDir: p.Dir, Environment: p.projectVariables(opts, false)}
+	p.copyVariables.set = details.Environment
 	p.mainFiles, p.profiles = p.composeFiles(opts, details.Environment), opts.Profiles
 	for _, file := range p.mainFiles {
 		text := p.readMainFile(file, opts.Dir, details.Environment)
@@ -236,6 +242,8 @@ func (p *Project) composeFiles(opts Options, env types.Mapping) (files []string)
 			files = append(files, resolvePath(opts.Dir, file))
 		}
 		return files
+	case override != "" && p.copyFiles.withholdsFile(override):
+		p.addNote(notTrackedMessage+". To read it, name both files with -f", filepath.Base(override))
 	case override != "":
 		return []string{FileIn(opts.Dir), override}
 	}
@@ -301,6 +309,7 @@ func (p *Project) runComposeLoader(ctx context.Context, details types.ConfigDeta
 	if len(p.spec.Services) == 0 && len(p.scale) == 0 {
 		p.addError(keyPath{"services"}, "Add a service, or enable services with --profile. To stop all services, undeploy the system.", "the project has no service to run")
 	}
+	p.addRandomSecrets()
 	p.reportUnsupportedKeys(found)
 	return nil
 }

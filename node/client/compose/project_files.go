@@ -2,16 +2,13 @@ package compose
 
 import (
 	"cmp"
-	"context"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/listing"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/client/hcltext"
 	"github.com/isonomia-mesh/isonomia/node/client/ignore"
 )
@@ -30,7 +27,7 @@ type ProjectFiles struct {
 	Withheld map[string]bool
 
 	projectDir string
-	copy       *Copy // nil unless the project is a copy
+	copyFiles  *copyFiles
 }
 
 // PrivateCopy is a deployed container's own copy of a file, which the deployment replaces.
@@ -42,7 +39,7 @@ type PrivateCopy struct {
 
 func (t *translator) listProjectFiles(s *storageService) {
 	t.mounted[s.name] = &ProjectFiles{Service: s.name, Path: s.path, Shown: t.displayPath(s.path), IsVolume: s.isVolume, IsFile: t.isFile(s.path),
-		IsMissing: t.isMissing(s.path), ForUser: s.data.ForUser, Private: s.private, projectDir: t.project.Dir, copy: t.project.copy}
+		IsMissing: t.isMissing(s.path), ForUser: s.data.ForUser, Private: s.private, projectDir: t.project.Dir, copyFiles: t.project.copyFiles}
 }
 
 // Mounts returns the mounted files and directories of the services that this deployment takes from the Compose files.
@@ -65,49 +62,40 @@ func (f *ProjectFiles) PackageKey() string {
 
 // Source returns the files without those that are not copied: what the ignore file names, and the repository of the project itself.
 func (f *ProjectFiles) Source() (listing.Source, error) {
-	if f.copy != nil && f.IsFile && f.Path == filepath.Join(f.projectDir, defaultEnvFile) && !f.tracksEnvFile() {
-		return listing.Source{}, &api.Error{Code: api.CodeConflict, Message: "it has the values of " + f.copy.Source.System + ", which a copy must not get",
-			Hint: "Mount a file with the copy's own values in its place, in an override file that you give with -f."}
+	if f.IsFile && f.copyFiles.withholdsFile(f.Path) {
+		return listing.Source{}, f.copyFiles.refusal(f.Path)
 	}
 	if f.IsFile {
 		return listing.Source{Path: f.Path}, nil
 	}
 	rules, err := ignore.Load(f.Path)
+	if err != nil {
+		return listing.Source{}, err
+	}
 	var repositories []string
 	if rel, containsProject := relativeInside(f.Path, f.projectDir); containsProject {
 		repositories = []string{".git", filepath.ToSlash(filepath.Join(rel, ".git"))}
 	}
-	withheld := f.withheldFromCopy(rules)
+	withheld, err := f.withheldFromCopy(rules)
 	f.Withheld = withheld
 	return listing.Source{Path: f.Path, Skip: func(rel string, isDir bool) bool {
 		return withheld[rel] || slices.Contains(repositories, rel) || rules.Skips(rel, isDir)
 	}}, err
 }
 
-// withheldFromCopy returns the paths in a mounted directory that may have the values or the raw data of a copy's source.
-func (f *ProjectFiles) withheldFromCopy(rules ignore.Rules) map[string]bool {
-	if f.copy == nil {
-		return nil
+// withheldFromCopy returns the paths that only a copy lacks. It refuses a read-only directory of which nothing would be left, such as a build's output.
+func (f *ProjectFiles) withheldFromCopy(rules ignore.Rules) (map[string]bool, error) {
+	if f.copyFiles == nil {
+		return nil, nil
 	}
-	paths := map[string]bool{}
-	if f.copy.Source.Anonymised {
-		paths = ignore.Git{Dir: f.Path}.Ignored(context.Background())
-		delete(paths, ".") // the Compose file names this directory itself, and the client has decided about a writable one
-	}
-	if rel, isMounted := relativeInside(f.Path, filepath.Join(f.projectDir, defaultEnvFile)); isMounted && !f.tracksEnvFile() {
-		paths[rel] = true
-	}
-	maps.DeleteFunc(paths, func(rel string, _ bool) bool {
-		info, err := os.Lstat(filepath.Join(f.Path, rel))
-		return err != nil || rules.ExplicitlyIncludes(rel, info.IsDir()) || rules.Skips(rel, info.IsDir())
+	contents, err := f.copyFiles.divide(f.Path)
+	maps.DeleteFunc(contents.Withheld, func(rel string, _ bool) bool {
+		return rel == ".git" || rules.Skips(rel, !isFile(filepath.Join(f.Path, rel)))
 	})
-	return paths
-}
-
-// tracksEnvFile reports whether .env is committed. It then has defaults that the application needs, as in Symfony, and every checkout has it anyway.
-func (f *ProjectFiles) tracksEnvFile() bool {
-	tracked, _ := ignore.Git{Dir: f.projectDir}.Split(context.Background(), defaultEnvFile)
-	return len(tracked) > 0
+	if err == nil && !f.IsVolume && len(contents.Withheld) > 0 && len(contents.Given) == 0 {
+		err = f.copyFiles.refusal(f.Path)
+	}
+	return contents.Withheld, err
 }
 
 // Revise restarts the deployment's services that see one of the edited paths in a volume. The caller must send Source again.

@@ -96,6 +96,7 @@ func (t *translator) seal(at keyPath, name, marked string) hclExpression {
 	if t.project.PackagesData {
 		return t.expressionWithSecretRefs(at, marked)
 	}
+	marked = t.withOwnHosts(marked)
 	v, pieces := t.variables, 0
 	var sealed strings.Builder
 	addText := func(text string) {

@@ -16,18 +16,26 @@ func (t *translator) writeContentMount(at keyPath, target string, text hclExpres
 	})
 }
 
-func (t *translator) writeSecretMount(at keyPath, ref types.FileReferenceConfig) {
+func secretTarget(ref types.FileReferenceConfig) string {
 	target := cmp.Or(ref.Target, ref.Source)
 	if !path.IsAbs(target) {
 		target = path.Join("/run/secrets", target)
 	}
-	t.writeContentMount(at, target, t.expressionWithSecretRefs(at, t.placeholderForSecret(ref.Source)), ref.Mode)
+	return target
+}
+
+func (t *translator) writeSecretMount(at keyPath, ref types.FileReferenceConfig) {
+	t.writeContentMount(at, secretTarget(ref), t.expressionWithSecretRefs(at, t.placeholderForSecret(ref.Source)), ref.Mode)
 }
 
 // placeholderForSecret returns the placeholder token that stands for the value of a secret in the Compose file's top-level secrets section.
 func (t *translator) placeholderForSecret(name string) string {
 	s, at := t.project.spec.Secrets[name], keyPath{"secrets", name}
-	switch {
+	switch random, isRandom := t.project.copyVariables.randomSecrets[name]; {
+	case isRandom && s.File != "":
+		return t.recordFileContent(s.File, t.variables.placeholderForPassword("", name, random))
+	case isRandom:
+		s.Content = random
 	case bool(s.External):
 		return t.variables.addPassword(password{name: s.Name})
 	case s.File != "":
@@ -37,7 +45,7 @@ func (t *translator) placeholderForSecret(name string) string {
 		}
 		return t.recordFileContent(s.File, t.variables.placeholderForPassword("", name, raw))
 	case s.Content == "" && t.project.copy != nil:
-		s.Content = t.project.ownPassword(s.Environment)
+		t.addError(at.withKeys("environment"), t.project.hintForVariables([]string{s.Environment}), "the copy has no value for %s", s.Environment)
 	case s.Content == "" && t.project.standsInForVariables:
 		s.Content, _ = t.project.standInFor(s.Environment, "")
 	case s.Content == "":

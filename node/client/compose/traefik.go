@@ -215,8 +215,8 @@ func (t *translator) explicitIngressEntries(host string) (own []ingressEntry) {
 func (t *translator) reportPublishedRoute(r traefikRoute, chosen hostRoutes, choosesTLS bool) {
 	t.usesLabels = true
 	address, audience := r.String(), "everybody"
-	if t.project.copy != nil {
-		address = t.project.copy.url(address)
+	if host, path, _ := strings.Cut(address, "/"); t.project.copy != nil {
+		address = strings.TrimSuffix(t.namingOfCopy().Host(host)+"/"+path, "/")
 	}
 	if choosesTLS {
 		address = map[bool]string{true: "http://", false: "https://"}[chosen.tls == "off"] + address

@@ -161,6 +161,11 @@ func (t *translator) writeProject(images map[string]image.Config) {
 	}
 	t.writeIngresses()
 	t.forgetUnusedSecrets()
+	if t.project.copy != nil {
+		t.checkCheckoutOfCopy()
+		t.checkShellOfCopy()
+		t.describeVariablesOfCopy()
+	}
 }
 
 // parseModel prints the tree, and validates the text as a node will.

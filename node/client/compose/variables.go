@@ -135,7 +135,7 @@ func (p *Project) substituteVariables(text string, lookup template.Mapping) (str
 			value, ok = p.deployedIncludeVariable(name)
 		}
 		if !ok {
-			value, ok = p.valueOfCopy(name, where)
+			value, ok = p.standInForMissing(name, where)
 		}
 		if !ok && p.standsInForVariables {
 			value, ok = p.standInFor(name, text)
@@ -170,7 +170,7 @@ func variablesWithoutDefault(text string) (names []string) {
 
 // projectVariables returns the project's variables, marked if requested. The shell's variables override those of env files.
 func (p *Project) projectVariables(opts Options, marked bool) types.Mapping {
-	shell, env := types.NewMapping(opts.Environ), types.Mapping{}
+	shell, env := p.shellOf(opts), types.Mapping{}
 	for name, value := range shell {
 		if marked {
 			shell[name] = p.variables.mark("", name, value)
@@ -178,6 +178,9 @@ func (p *Project) projectVariables(opts Options, marked bool) types.Mapping {
 	}
 	if p.fromCluster {
 		shell = p.restoreDeployedEnvFile(storedEnvFile{Values: p.deployed.Shell}, nil, shell)
+	}
+	if marked {
+		p.addRandomVariables(shell)
 	}
 	for _, path := range opts.EnvFiles {
 		before := env
@@ -336,12 +339,12 @@ func (p *Project) serviceEnvironment(s *types.ServiceConfig) types.Mapping {
 	}
 	p.keepLostServiceVariables(s, env)
 	maps.DeleteFunc(env, func(name, _ string) bool { _, overridden := s.Environment[name]; return overridden })
-	return given.Merge(env)
+	return p.withListedVariables(given.Merge(env))
 }
 
 // readServiceEnvFile returns the variables in earlier plus those of one env_file entry, or nil if there is no such file.
 func (p *Project) readServiceEnvFile(s *types.ServiceConfig, f types.EnvFile, given, earlier types.Mapping) types.Mapping {
-	if p.isSourcesEnvFile(f.Path) {
+	if p.replacesFile(f.Path) {
 		return p.inPlaceOfEnvFile(s, f, given, earlier)
 	}
 	if !bool(f.Required) && !p.fromCluster && !isFile(f.Path) || p.standsInForEnvFile(f.Path) {

@@ -10,6 +10,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/isonomia-mesh/isonomia/activate/image/volumes"
+	"github.com/isonomia-mesh/isonomia/model/plan/external"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api/message/label"
@@ -68,12 +69,13 @@ func (t *translator) hostPathOf(m mount) string {
 // findVolumesBelow decides which host paths are volumes, and stores them in t.below.
 func (t *translator) findVolumesBelow() {
 	dirs := t.readVolumesBelow()
-	converted := slices.Concat(dirs, t.project.copy.hostPaths())
+	converted := slices.Concat(dirs, t.project.copy.volumesBelow())
 	var mounted, others []string
 	for _, s := range t.services {
 		for _, m := range t.mountsOf(s) {
 			switch source := t.hostPathOf(m); {
 			case source == "" || !rights.IsWithin(source, converted...):
+			case t.project.copy != nil && external.OnlyDescribesMachine(external.Use{Kind: external.UsePath, Name: source, ReadOnly: m.ReadOnly}):
 			case rights.IsDataPath(source):
 				mounted = append(mounted, source)
 			default:

@@ -25,9 +25,19 @@ func (g Git) Ignored(ctx context.Context) map[string]bool {
 	return g.list(ctx, "", "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
 }
 
-// Split returns the files at or below a path that git tracks, and the other files and directories there.
-func (g Git) Split(ctx context.Context, name string) (tracked, others map[string]bool) {
-	return g.list(ctx, "", "ls-files", "-z", ":(literal)"+name), g.list(ctx, "", "ls-files", "-z", "--others", "--directory", "--no-empty-directory", ":(literal)"+name)
+// Tracked returns the files that git tracks, with those of submodules.
+func (g Git) Tracked(ctx context.Context) map[string]bool {
+	return g.list(ctx, "", "ls-files", "-z", "--recurse-submodules")
+}
+
+// Tracks reports whether git tracks a file in Dir.
+func (g Git) Tracks(ctx context.Context, name string) bool {
+	return g.list(ctx, "", "ls-files", "-z", ":(literal)"+name)[name]
+}
+
+// IsInRepository reports whether git knows Dir as part of a checkout.
+func (g Git) IsInRepository(ctx context.Context) bool {
+	return g.list(ctx, "", "rev-parse", "--is-inside-work-tree")["true\n"]
 }
 
 func (g Git) list(ctx context.Context, input string, args ...string) map[string]bool {

@@ -129,3 +129,8 @@ func (rules Rules) ExplicitlyIncludes(rel string, isDir bool) bool {
 	r, ok := rules.lastMatchingRule(rel, isDir)
 	return ok && r.keep && path.Base(r.glob) == path.Base(rel)
 }
+
+// IncludesBelow reports whether a negated pattern names a path inside a directory.
+func (rules Rules) IncludesBelow(dir string) bool {
+	return slices.ContainsFunc(rules, func(r rule) bool { return r.keep && r.anchored && strings.HasPrefix(r.glob, dir+"/") })
+}
