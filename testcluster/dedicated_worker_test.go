@@ -13,9 +13,14 @@ import (
 
 func joinDedicatedWorker(t *testing.T, worker *Node, system string) {
 	t.Helper()
+	joinWorker(t, worker, "--system", system)
+}
+
+func joinWorker(t *testing.T, worker *Node, flags ...string) {
+	t.Helper()
 	manager := worker.c.Node(0)
-	Await(t, "a token for a dedicated worker", smokeTimeout, func() error {
-		token, err := manager.CreateToken("--role", "worker", "--system", system)
+	Await(t, "a token for a worker", smokeTimeout, func() error {
+		token, err := manager.CreateToken(append([]string{"--role", "worker"}, flags...)...)
 		if err != nil {
 			return err
 		}

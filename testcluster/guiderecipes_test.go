@@ -170,12 +170,13 @@ func (r *recipeReader) rehearseMigration() {
 func (r *recipeReader) makePreview() {
 	const mails = `psql -U album -Atc 'SELECT email FROM users'`
 	r.shell(`cp compose.yaml before.yaml; isonomia exec db psql -U album -c "CREATE TABLE users AS SELECT 7 AS id, 'ann@example.org' AS email"`)
+	r.shell("git init -q; git add compose.yaml")
 	r.follow("prepare")
 	r.follow("create")
 	r.useCopy("pr-12")
 	r.shell("isonomia exec -T --system pr-12 db " + mails + " | grep -x 7@example.invalid && isonomia exec -T db " + mails + " | grep -x ann@example.org")
 	r.follow("remove")
-	r.shell("mv before.yaml compose.yaml; rm token.txt; isonomia up")
+	r.shell("mv before.yaml compose.yaml; rm -r token.txt .git; isonomia up")
 }
 
 // moveAlbumTo puts the album on the machine that a recipe names, so that the recipe has something to move.

@@ -31,7 +31,7 @@ services:
     volumes: ["uploads:/uploads"]
     x-isonomia: {%s}
   other: {<<: *quick, image: ./psql.tar, command: sleep 1d, stop_signal: SIGKILL, volumes: ["notes:/notes"]}
-volumes: {pgdata: , uploads: , notes: }
+volumes: {pgdata: , uploads: {x-isonomia: {in_previews: anonymised}}, notes: }
 configs: {init: {content: "ALTER DATABASE shop SET app.jwt_secret = '$DB_PASSWORD'"}}
 `
 
@@ -51,6 +51,7 @@ func TestPreviews_Long(t *testing.T) {
 	build := exec.CommandContext(t.Context(), script)
 	build.Dir = shop.dir
 	succeeded(t, build.Run())
+	trackInGit(t, shop.dir)
 	preview := shop
 	preview.system = "pr-1"
 	up := func(p volumeProject, anonymiser string, args ...string) Result {
@@ -81,7 +82,7 @@ func TestPreviews_Long(t *testing.T) {
 		succeeded(t, errors.Join(err, shop.node.WriteEtc(name, string(content))))
 	}
 	asCI := func(line string) Result {
-		return shop.node.Exec(t.Context(), "/bin/sh", "-ec", fmt.Sprintf("PATH=%s:$PATH; unset ISONOMIA_NODE; export HOME=/run/ci; mkdir -p $HOME; cd %s; isonomia %s", binDir, etcDir, line))
+		return shop.node.Exec(t.Context(), "/bin/sh", "-ec", fmt.Sprintf("PATH=%s:$PATH; unset ISONOMIA_NODE; export HOME=/run/ci; mkdir -p $HOME; cd %s; git init -q; isonomia %s", binDir, etcDir, line))
 	}
 	deployed(t, asCI(fmt.Sprintf("login ci@%s --token-file %s/ci", shop.node.Bind(), etcDir)))
 	const makePreview = "up --yes --system pr-1 --copy-of shop --ttl 1h"
