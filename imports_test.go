@@ -72,7 +72,7 @@ var confined = []struct{ packages, users set }{
 
 // libraries says who may use each module of others. All but model may use golang.org/x, and testSupport any.
 var libraries = []struct{ packages, users set }{
-	{"golang.org/x/net/...", "model/config"},
+	{"golang.org/x/net/...", "model/config model/certs"},
 	{"golang.org/x/text/unicode/norm", "model/config/written cli/scaffold"},
 	{"github.com/tidwall/btree", "model/state"},
 	{"github.com/hashicorp/hcl/... github.com/zclconf/go-cty/...", "model/config/... model/plan model/plan/inventory node/client/compose"},

@@ -65,7 +65,8 @@ ingress "app.example.org" {
 distribution { pin = { web = [%q] } }`
 )
 
-func customerHost(i int) string { return fmt.Sprintf("customer-%d.example.net", i) }
+// customerHost gives each customer a registered domain of its own, because one domain gets only a few certificates a week.
+func customerHost(i int) string { return fmt.Sprintf("customer-%d.example", i) }
 
 // customers visit the nodes of a cluster whose application approves their hosts.
 type customers struct {
@@ -197,7 +198,7 @@ func TestApprovedHosts_Long(t *testing.T) {
 	metrics, err := bodyAt(t, c.WaitLeader().API(), "http://node/metrics?cluster=1")
 	succeeded(t, err)
 	shown := fmt.Sprintf("%s%s%s", cli(t, home, "status").Stdout, cli(t, home, "events").Stdout, metrics)
-	if strings.Contains(shown, "example.net") || !strings.Contains(shown, `isonomia_cluster_approved_hosts{system="default"} 200`) {
+	if strings.Contains(shown, "customer-") || strings.Contains(shown, "stranger-") || !strings.Contains(shown, `isonomia_cluster_approved_hosts{system="default"} 200`) {
 		t.Errorf("status, events and metrics should only count the hosts:\n%s", shown)
 	}
 

@@ -50,6 +50,7 @@ type CertificateCase struct {
 	Have       state.Certificate
 	KeyLost    bool      // the managers cannot decrypt the certificate's private key
 	DNSChecked time.Time // when the current leader last checked the host's DNS record
+	IsUpgraded bool      // as State.IsUpgraded
 	Now        time.Time
 }
 
@@ -201,6 +202,9 @@ func (k CertificateCase) WithIssued(issued state.IssuedCertificate) state.Certif
 	}
 	if issued.Source == state.FromACME {
 		issued.AskAt = k.Now
+	}
+	if issued.Source == state.FromACME && k.IsUpgraded && isRenewable(c.Issued, issued.Origin, k.Now) {
+		issued.FirstAt = firstIssued(c.Issued)
 	}
 	if issued.Origin == LetsEncrypt {
 		c.Issues = appendRecentTime(c.Issues, k.Now)

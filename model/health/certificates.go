@@ -12,18 +12,23 @@ import (
 
 func (e *problemChecker) checkCertificates() {
 	var failing []certs.CertificateNeed
-	for host, need := range certs.CertificateNeeds(e.s) {
+	needs := certs.CertificateNeeds(e.s)
+	quota := certs.NewDomainQuota(e.s, needs, e.seen.Now)
+	shown := func(need certs.CertificateNeed) state.Certificate {
+		return quota.Shown(need, e.s.Certificates.At(need.Host))
+	}
+	for _, need := range needs {
 		switch _, examined := e.seen.Systems[need.System]; {
 		case !examined:
 		case !need.Approved:
-			e.checkCertificate(need, e.s.Certificates.At(host))
-		case isFailingWhileVisited(e.s.Certificates.At(host), e.seen.Now):
+			e.checkCertificate(need, shown(need))
+		case isFailingWhileVisited(shown(need), e.seen.Now):
 			failing = append(failing, need)
 		}
 	}
 	if len(failing) > 0 {
 		first := slices.MinFunc(failing, func(a, b certs.CertificateNeed) int { return strings.Compare(a.Host, b.Host) })
-		failure := e.s.Certificates.At(first.Host).Failure
+		failure := shown(first).Failure
 		e.addProblem(Problem{Code: CertificateFailing, System: first.System, Subject: "approved hosts", Since: failure.Since, Hint: "isonomia certificates",
 			Message: fmt.Sprintf("no new certificate can be obtained for %d of the approved hosts, such as %s: %s", len(failing), first.Host, failure.Reason)})
 	}

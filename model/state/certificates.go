@@ -48,6 +48,8 @@ type IssuedCertificate struct {
 	At        time.Time `cbor:"9,keyasint"`           // when the cluster received the certificate
 	RenewAt   time.Time `cbor:"10,keyasint,omitzero"` // zero if the certificate cannot be renewed automatically
 	AskAt     time.Time `cbor:"11,keyasint,omitzero"` // when to ask the CA again for its suggested renewal time; zero means never
+	// FirstAt is, for a renewal by ACME, when the cluster received the first of the certificates that it has renewed. Since eighthRelease.
+	FirstAt time.Time `cbor:"171,keyasint,omitzero" json:",omitzero"`
 }
 
 // CertificateOrder is a pending ACME order, stored so that a new leader can finish it.

@@ -83,11 +83,12 @@ type certificateStateInputs struct {
 	certificates    state.Table[state.Certificate]
 	secrets         state.Table[state.Secret]
 	nodes           state.Table[state.Node]
+	previews        state.Table[state.Preview]
 	settings, local uint64
 }
 
 func stateInputsOf(s *state.State) certificateStateInputs {
-	return certificateStateInputs{s.Systems, s.Certificates, s.Secrets, s.Nodes, s.Cluster.Issuers.Settings.Revision, s.Cluster.Issuers.Local.Revision}
+	return certificateStateInputs{s.Systems, s.Certificates, s.Secrets, s.Nodes, s.Previews, s.Cluster.Issuers.Settings.Revision, s.Cluster.Issuers.Local.Revision}
 }
 
 // errStepInterrupted marks a failure of the cluster rather than of the CA. The step is retried, and does not count as a failed attempt.

@@ -77,23 +77,30 @@ func (t *leaderTerm) startDueCertificateSteps(ctx context.Context, s *state.Stat
 		t.cfg.Log.Debug("certificates wait for the managers' keys", "err", err)
 		return now.Add(stepRetryPause)
 	}
-	busy := map[stepQueue]int{}
+	busy, quota := map[stepQueue]int{}, certs.NewDomainQuota(s, needs, now)
 	for host, j := range t.running {
 		if busy[j.queue()]++; j.Need.Inputs != needs[host].Inputs && j.step == certs.CertificateObtain {
 			j.cancel()
 		}
+		if j.step == certs.CertificateObtain { // State may not have its order yet
+			quota.CountOrder(j.Need)
+		}
 	}
 	for host, need := range needs {
 		have := s.Certificates.At(host)
-		j := &hostCertificateJob{Manager: t.Manager, host: host, s: s, keys: keys, Need: need, Have: have, Now: now,
+		j := &hostCertificateJob{Manager: t.Manager, host: host, s: s, keys: keys, Need: need, Have: have, Now: now, IsUpgraded: s.IsUpgraded(),
 			KeyLost: keys.Open(have.Issued.Key, hostKeyEncryptionPurpose(host)) == nil, DNSChecked: t.dnsChecked[host]}
 		var at time.Time
 		switch j.step, at = j.Next(); {
 		case j.step == certs.CertificateWait || t.running[host] != nil || busy[j.queue()] >= maxSteps:
+		case j.step == certs.CertificateObtain && !quota.WaitsUntil(need).IsZero():
+			at = quota.WaitsUntil(need)
 		case j.step == certs.CertificateObtain && j.IsRationed() && !t.approvedOrders.Allow():
 			at = now.Add(certs.ApprovedOrderInterval)
 		default:
-			busy[j.queue()]++
+			if busy[j.queue()]++; j.step == certs.CertificateObtain {
+				quota.CountOrder(need)
+			}
 			t.startJob(ctx, j)
 		}
 		if !at.IsZero() && (wake.IsZero() || at.Before(wake)) {

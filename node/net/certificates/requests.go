@@ -22,14 +22,18 @@ const maxHooks = 32
 func (m *Manager) Renew(ctx context.Context, host string, may func(system string) bool) (out api.Certificate, err error) {
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
 	err = rpc.ProposeWithRetry(ctx, m.cfg.Replica.Read, m.cfg.Propose, func(s *state.State) (state.Command, error) {
-		need, needed := certs.CertificateNeeds(s)[host]
+		needs := certs.CertificateNeeds(s)
+		need, needed := needs[host]
 		k := certs.CertificateCase{Need: need, Have: s.Certificates.At(host), Now: time.Now()}
 		k.Have, out = k.Tidied(), describeCertificate(s, k)
+		quota := certs.NewDomainQuota(s, needs, k.Now)
 		switch earliest := k.EarliestRequest(); {
 		case !needed || !may(need.System):
 			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no ingress that you have access to serves HTTPS for %.260q", host), Hint: "See isonomia certificates."}
 		case need.Source == state.FromSecrets:
 			return nil, &api.Error{Code: api.CodeConflict, Message: "the certificate of " + host + " comes from secrets", Hint: "To replace the certificate, set the secrets: " + view.Prepare(s, need.System, health.CertificateHint(need))}
+		case !quota.WaitsUntil(need).IsZero():
+			return nil, &api.Error{Code: api.CodeConflict, Message: "no certificate is ordered for " + host + ": " + quota.Shown(need, k.Have).Failure.Reason}
 		case earliest.After(k.Now):
 			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the CA's rate limits allow no attempt for %s before %s", host, formatTime(earliest)),
 				Hint: "Certificates that are due for renewal are retried automatically."}

@@ -14,8 +14,9 @@ import (
 // List describes the certificates of the systems that the caller may see, sorted by host.
 func List(s *state.State, now time.Time, maySee func(system string) bool) []api.Certificate {
 	needs, all := certificateNeedsWithUnused(s), []api.Certificate{}
+	quota := certs.NewDomainQuota(s, needs, now)
 	for _, host := range state.SortedKeys(needs) {
-		c := describeCertificate(s, certs.CertificateCase{Need: needs[host], Have: s.Certificates.At(host), Now: now})
+		c := describeCertificate(s, certs.CertificateCase{Need: needs[host], Have: quota.Shown(needs[host], s.Certificates.At(host)), Now: now})
 		if maySee(c.System) && (c.State != api.CertificateUnused || c.Serial != "") {
 			all = append(all, c)
 		}
