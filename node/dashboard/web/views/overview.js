@@ -3,6 +3,7 @@ import { deployedBy, deployment } from "../components/deployment.js";
 import { bounded } from "../components/lists.js";
 import { otherManagers } from "../components/managers.js";
 import { empty, loaded, section, useTitle } from "../components/page.js";
+import { previewBadge, previewTerms } from "../components/preview.js";
 import { byCause, problemList } from "../components/problems.js";
 import { remedyList } from "../components/remedies.js";
 import { badge, look, sign, urgentFirst } from "../components/status.js";
@@ -41,7 +42,7 @@ function headline(overview, state) {
 }
 
 /** @param {Api["Status"]} status */
-function systemCard({ system, condition, summary, services, instances, generation, deployed, urls = [], maintenance }) {
+function systemCard({ system, condition, summary, services, instances, generation, deployed, urls = [], maintenance, preview }) {
   const cells = urgentFirst(services)
     .slice(0, MAX_CELLS)
     .map((service) => html`<i data-tone=${look(service.condition).tone} title="${service.name}: ${service.condition}"></i>`);
@@ -50,12 +51,13 @@ function systemCard({ system, condition, summary, services, instances, generatio
       <div>
         <div class="row">
           <h3 class="grow clip">${system}</h3>
-          ${maintenance && badge("warning", "maintenance")}${badge(condition)}
+          ${previewBadge(preview)}${maintenance && badge("warning", "maintenance")}${badge(condition)}
         </div>
         <p class="muted small">
           ${dotted(count(services.length, "service"), count(instances.length, "instance"), `generation ${generation}`)}
         </p>
         ${deployed && html`<p class="muted small clip">${deployedBy(deployed)}</p>`}
+        ${preview && html`<p class="small">${previewTerms(preview)}</p>`}
         ${urls[0] && html`<p class="small clip">${urls[0]}${urls.length > 1 && muted(` and ${urls.length - 1} more`)}</p>`}
       </div>
       <div class="cells" aria-hidden="true">${cells}</div>

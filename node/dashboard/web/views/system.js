@@ -3,6 +3,7 @@ import { actionButton } from "../actions/button.js";
 import { failureCost } from "../components/cost.js";
 import { briefProgress, deployedBy, deployment } from "../components/deployment.js";
 import { loaded, notFound, PageHeader, tabs } from "../components/page.js";
+import { previewBadge, previewNotice } from "../components/preview.js";
 import { problemList } from "../components/problems.js";
 import { remedyList } from "../components/remedies.js";
 import { badge, notice } from "../components/status.js";
@@ -36,7 +37,7 @@ const VIEWS = new Map(
 
 /** @param {Api["Status"]} status @param {Api["Problem"][]} problems @param {string} tab */
 function page(status, problems, tab) {
-  const { system, condition, generation, summary, deployed, urls = [] } = status;
+  const { system, condition, generation, summary, deployed, preview, urls = [] } = status;
   const about = dotted(
     `Generation ${generation}`,
     deployed && deployedBy(deployed),
@@ -51,7 +52,8 @@ function page(status, problems, tab) {
     generation > 1 && actionButton(rollback(system)),
   ];
   return [
-    h(PageHeader, { title: system, badge: badge(condition), about, actions }),
+    h(PageHeader, { title: system, badge: [previewBadge(preview), badge(condition)], about, actions }),
+    preview && previewNotice(preview),
     remedyList([status]),
     closed.length > 0 && tab !== "ingress" && notice("warning", `Clients of ${listed(closed)} see the maintenance page.`),
     tabs(status.compose ? TABS : TABS_OF_A_MODEL, tab, (name) => systemLink(system, name)),
