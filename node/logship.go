@@ -63,7 +63,7 @@ func (l logShipping) orders(s *state.State) map[logship.Log]logship.Order {
 	}
 	writers := slices.AppendSeq(slices.Collect(s.InstancesAndReplicasOn(l.node)), s.OpenOneOffs(l.node))
 	for _, r := range writers {
-		systems[r.System] = systems[r.System] || r.Spec.Launch.Logging.Driver.Sends()
+		systems[r.System] = systems[r.System] || s.SendsLog(r.InstanceSpec)
 	}
 	orders := map[logship.Log]logship.Order{}
 	for _, r := range writers {
@@ -71,7 +71,7 @@ func (l logShipping) orders(s *state.State) map[logship.Log]logship.Order {
 			continue
 		}
 		log := logOf(s, r.InstanceSpec)
-		if !orders[log].Logging.Driver.Sends() || !r.Obsolete && !s.OneOffs.Has(r.Key) && r.Spec.Launch.Logging.Driver.Sends() {
+		if !orders[log].Logging.Driver.Sends() || !r.Obsolete && !s.OneOffs.Has(r.Key) && s.SendsLog(r.InstanceSpec) {
 			orders[log] = l.orderOf(s, r.InstanceSpec)
 		}
 	}
@@ -79,8 +79,9 @@ func (l logShipping) orders(s *state.State) map[logship.Log]logship.Order {
 }
 
 func (l logShipping) orderOf(s *state.State, r state.InstanceSpec) logship.Order {
-	order := logship.Order{Service: r.Service, Logging: r.Spec.Launch.Logging}
-	if order.Logging.Driver.Sends() {
+	order := logship.Order{Service: r.Service}
+	if s.SendsLog(r) {
+		order.Logging = r.Spec.Launch.Logging
 		order.Origin = logging.Origin{Project: r.System, Service: view.Labels(s, r.System).Of(r.Service), Node: s.NodeName(l.node), Index: r.Index}
 	}
 	return order

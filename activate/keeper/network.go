@@ -43,7 +43,7 @@ type networkTable struct {
 // restart of the agent, but not of the keeper. A keeper that cannot redirect ignores it.
 func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort, dnsPort int) error {
 	t := sockhook.Table{Redirects: table.Redirects, Closed: table.Closed, Open: publicPorts(table), FrontPort: frontPort, DNSPort: dnsPort, Internal: table.Internal}
-	t.CloseNodePorts, t.ImageServers = table.CloseNodePorts, table.ImageServers
+	t.CloseNodePorts, t.ImageServers, t.Copies = table.CloseNodePorts, table.ImageServers, table.Copies
 	t.Presences = table.LivePresences()
 	t.Node, t.Hosts, t.Refused = table.Node, table.Hosts, map[routing.RouteID]bool{}
 	for _, route := range table.Routes {

@@ -79,7 +79,7 @@ func (c *composer) checkUpstreams(in config.Ingress) {
 			continue
 		}
 		for _, p := range in.Paths {
-			switch _, address := serving.Outward(c.in.State, n, networks, p); {
+			switch _, address := serving.Outward(c.in.State, n, c.in.System, networks, p); {
 			case serving.MayNameLogin(p, address):
 				c.fail(in.Range, fmt.Sprintf("ingress %s checks logins at %s, but that name matches either no service or several services in the networks of this system", in.Name(), address),
 					"Deploy the login service first, and join its network. If two services have the same name, write SERVICE.SYSTEM.internal. For a server outside the cluster, run:\n  "+c.commandToAllowUpstream(in.Ingress, address))

@@ -26,9 +26,12 @@ func NetworksOf(s *state.State, system string) (networks []string) {
 }
 
 // Outward checks that node n may reach the servers that an ingress path names by URL. Each must be allowed by the node's agent, or be an
-// authentication service (login) on one of the system's networks. forbidden is the address of a server that is neither.
-func Outward(s *state.State, n state.Node, networks []string, p state.IngressPath) (login *Login, forbidden string) {
+// authentication service (login) on one of the system's networks. forbidden is the address of a server that is neither. A copy may reach none.
+func Outward(s *state.State, n state.Node, system string, networks []string, p state.IngressPath) (login *Login, forbidden string) {
 	for _, address := range p.Upstreams() {
+		if s.IsCopy(system) {
+			return nil, address
+		}
 		if rights.Announced(n.Attributes).AllowsUpstream(address) {
 			continue
 		}
@@ -82,8 +85,10 @@ func WhyForbidden(s *state.State, n state.Node, system string, in state.Ingress)
 		if len(p.Upstreams()) == 0 {
 			continue
 		}
-		_, address := Outward(s, n, NetworksOf(s, system), p)
+		_, address := Outward(s, n, system, NetworksOf(s, system), p)
 		switch allow := rights.Command(n.Name, rights.Permission{Kind: rights.KindUpstream, Value: address}); {
+		case s.IsCopy(system):
+			return "a copy may not use a server outside of itself"
 		case MayNameLogin(p, address):
 			return "the system's networks have either no login service or several with the name " + address + "; for a server outside the cluster, run " + allow
 		case address != "":

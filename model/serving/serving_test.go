@@ -203,13 +203,13 @@ func TestLoginOfAnotherSystem(t *testing.T) {
 	}
 	networks := []string{"proxy"}
 	for host, want := range map[string]string{"authelia": "sso", "web.sso.internal": "sso", "web": "", "web.apart.internal": "", "login.example.org": ""} {
-		login, forbidden := serving.Outward(s, state.Node{}, networks, state.IngressPath{Auth: &state.ForwardAuth{Upstream: host + ":9091"}})
+		login, forbidden := serving.Outward(s, state.Node{}, "shop", networks, state.IngressPath{Auth: &state.ForwardAuth{Upstream: host + ":9091"}})
 		isFound := login != nil && *login == serving.Login{System: want, Service: "web", Number: 9091}
 		if isFound != (want != "") || isFound != (forbidden == "") {
 			t.Errorf("%s: %+v, %q; want the one of %q", host, login, forbidden, want)
 		}
 	}
-	if _, forbidden := serving.Outward(s, state.Node{}, networks, state.IngressPath{Upstream: "authelia:9091"}); forbidden == "" {
+	if _, forbidden := serving.Outward(s, state.Node{}, "shop", networks, state.IngressPath{Upstream: "authelia:9091"}); forbidden == "" {
 		t.Error("a neighbour can be published")
 	}
 }

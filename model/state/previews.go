@@ -10,6 +10,16 @@ type Preview struct {
 	Ending bool `cbor:"3,keyasint,omitempty"`
 	// TTL is how far Expires lay ahead when it was set; 0 = unknown. Since Version 26.
 	TTL time.Duration `cbor:"160,keyasint,omitempty" json:",omitempty"`
+	// Outgoing lets a copy reach the internet. Without it, a copy reaches only its own services. Since Version 26.
+	Outgoing bool `cbor:"170,keyasint,omitempty" json:",omitempty"`
+}
+
+// IsCopy reports whether a system is a copy of another.
+func (s *State) IsCopy(system string) bool { return s.Previews.At(system).CopyOf != "" }
+
+// SendsLog reports whether an instance's log goes to a receiver. That of a copy does not, because its log driver names the receiver of production.
+func (s *State) SendsLog(r InstanceSpec) bool {
+	return r.Spec.Launch.Logging.Driver.Sends() && !s.IsCopy(r.System)
 }
 
 // IsTemporary reports whether the system is to be removed at some time.
@@ -17,7 +27,7 @@ func (p Preview) IsTemporary() bool { return !p.Expires.IsZero() }
 
 // Equal reports whether two records say the same.
 func (p Preview) Equal(other Preview) bool {
-	return p.CopyOf == other.CopyOf && p.Expires.Equal(other.Expires) && p.Ending == other.Ending
+	return p.CopyOf == other.CopyOf && p.Expires.Equal(other.Expires) && p.Ending == other.Ending && p.Outgoing == other.Outgoing
 }
 
 // SetPreview replaces the Preview of a system. The zero Preview makes it an ordinary system. Since Version 25.

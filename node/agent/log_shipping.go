@@ -41,7 +41,7 @@ func isOfCompose(s *state.State, r state.InstanceSpec) bool {
 
 // beginLogShipping comes before a start, so that even the first line of a short job is sent.
 func (i *instances) beginLogShipping(_ context.Context, s *state.State, r state.Instance) error {
-	if i.cfg.LogShipping != nil && r.Spec.Launch.Logging.Driver.Sends() {
+	if i.cfg.LogShipping != nil && s.SendsLog(r.InstanceSpec) {
 		i.cfg.LogShipping.Begin(s, r.InstanceSpec)
 	}
 	return nil
@@ -49,10 +49,11 @@ func (i *instances) beginLogShipping(_ context.Context, s *state.State, r state.
 
 // PipeToLogDriver returns pipes for stdout and stderr that lead to the log driver of an instance, but not to its log. They are nil if it has no driver.
 func (a *Agent) PipeToLogDriver(r state.InstanceSpec) (pipes [2]*os.File, done func(), err error) {
-	if a.cfg.LogShipping == nil || !r.Spec.Launch.Logging.Driver.Sends() {
+	s := a.cfg.Replica.State()
+	if a.cfg.LogShipping == nil || !s.SendsLog(r) {
 		return pipes, func() {}, nil
 	}
-	path, end := a.cfg.LogShipping.BeginTemporary(a.cfg.Replica.State(), r)
+	path, end := a.cfg.LogShipping.BeginTemporary(s, r)
 	pipes, written, err := keeper.PipeToLog(a.cfg.Dir, path)
 	if err != nil {
 		end()
@@ -64,7 +65,7 @@ func (a *Agent) PipeToLogDriver(r state.InstanceSpec) (pipes [2]*os.File, done f
 func (a *Agent) observeLogShipping(s *state.State, all map[string]Observation) {
 	reports := a.LogReports()
 	for key, r := range s.Instances.Refs(a.cfg.Node + "/") {
-		if ob, isObserved := all[key]; isObserved && r.Spec.Launch.Logging.Driver.Sends() {
+		if ob, isObserved := all[key]; isObserved && s.SendsLog(r.InstanceSpec) {
 			ob.LogTrouble = reports[logship.Log{System: r.System, Name: LogName(s, r.InstanceSpec)}].Trouble
 			all[key] = ob
 		}

@@ -89,6 +89,9 @@ func checkUseOfForeignResources(ctx context.Context, s *state.State, u *change, 
 		if diags.HasErrors() {
 			return InvalidModel(diags, target.Source)
 		}
+		if err := checkNetworkOfCopy(s, u.plan.System, stored, target.Source); err != nil {
+			return err
+		}
 		model = stored
 	}
 	uses := plan.NewUses(&u.plan, s, model, u.draft.Excluded)

@@ -37,6 +37,9 @@ func composeOneOff(s *state.State, system string, m api.OneOffModel, returns []s
 	if diags.HasErrors() {
 		return change{}, diff.Manifest{}, InvalidModel(diags, source)
 	}
+	if err := checkNetworkOfCopy(s, system, model, source); err != nil {
+		return change{}, diff.Manifest{}, err
+	}
 	isSet := func(name string) bool { return s.Secrets.Has(state.SecretKey(system, name)) }
 	s = withNewSecrets(s, system, slices.DeleteFunc(state.SortedKeys(state.SecretsOfTranslation(source)), isSet))
 	manifest, diags := plan.Compose{State: s, System: system, Model: model, Packages: m.Packages, Returns: returns, Jobs: plan.JobsRun}.Run()

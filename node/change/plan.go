@@ -86,7 +86,8 @@ func planOfKind(s *state.State, req api.PlanRequest, schemas map[string]state.Sc
 			return change{}, err
 		}
 		u, err := planDeploy(previews.With(s, terms), system, req, schemas)
-		u.terms, u.plan.Notes = terms, append(u.plan.Notes, describePreview(terms, req.TTL)...)
+		u.terms, u.plan.Notes = terms, slices.Concat(u.plan.Notes, previews.DescribeNetwork(terms), describePreview(terms, req.TTL))
+		u.same = u.same && !u.changesOutgoing()
 		return u, err
 	case state.KindUndeploy:
 		return planUndeploy(s, system, req.Services, req.KeepDependents)
@@ -133,6 +134,9 @@ func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[
 	model, diags := parsed.Model(d.Source)
 	if diags.HasErrors() {
 		return change{}, InvalidModel(diags, d.Source)
+	}
+	if err := checkNetworkOfCopy(s, system, model, d.Source); err != nil {
+		return change{}, err
 	}
 	if d.Source.VolumeNames, err = volumeNamesOfDeploy(s, system, model, req); err != nil {
 		return change{}, err
@@ -365,7 +369,7 @@ func apiPlan(s *state.State, u change) api.Plan {
 	if len(u.strangers) > 0 {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("this deployment has nothing to do with the services that run as system %s, and would stop them; to run both, deploy under another name with --system NAME", p.System))
 	}
-	if len(p.Changes)+len(p.Ingress) == 0 && !u.same && !u.changesSecrets {
+	if len(p.Changes)+len(p.Ingress) == 0 && !u.same && !u.changesSecrets && !u.changesOutgoing() {
 		p.Notes = append(p.Notes, "only the model's text changed: nothing is started or stopped")
 	}
 	view.PreparePlan(&p, view.Reader(s, p.System, u.draft.Source))

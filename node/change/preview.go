@@ -32,6 +32,7 @@ func previewTerms(s *state.State, system string, req api.PlanRequest) (state.Set
 	case err != nil:
 		return c, &api.Error{Code: api.CodeConflict, Message: "nothing was changed: " + err.Error(), Hint: "Give the new system a name of its own, such as --system pr-12."}
 	}
+	c.Preview.Outgoing = c.Preview.CopyOf != "" && previews.AllowsOutgoing(parsed.Model, s, c.Preview.CopyOf)
 	return c, nil
 }
 

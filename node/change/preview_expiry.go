@@ -20,15 +20,16 @@ const (
 	maxRemovalPause = time.Minute
 )
 
-// Lead removes the systems that expire, until ctx ends. Only the leader calls it.
+// Lead removes the systems that expire, and takes the internet from the copies that may no longer have it, until ctx ends. Only the leader calls it.
 func (n *Previews) Lead(ctx context.Context, _ uint64) {
 	changed, stop := n.Cluster.Replica.Watch()
 	defer stop()
 	var watch previews.Watch
+	var checked outgoingInputs
 	for pause, began := minRemovalPause, time.Now(); ctx.Err() == nil; {
 		s := n.Cluster.Raft.State()
 		due, untilNext := watch.Due(s, time.Now(), time.Since(began))
-		isComplete := true
+		isComplete := n.withdrawOutgoing(ctx, s, &checked)
 		for _, system := range due {
 			if err := n.Remove(ctx, system, s.Previews.At(system).Expires); err != nil && ctx.Err() == nil {
 				isComplete = false

@@ -40,6 +40,9 @@ type routingTableBuilder struct {
 	networks map[string]map[string][]string // the networks that containers have joined, by system and service
 	members  map[string][]string            // the systems in each container network
 
+	networksOfCopies   map[string]bool
+	containersOfCopies map[string][]string // the full names of those on this node, by system
+
 	hasContainers bool // this node runs at least one container
 }
 
@@ -62,7 +65,10 @@ func Build(s *state.State, local Local, previous Table) Table {
 	}
 	b.hasContainers = nodeHasContainers(s, local.Node)
 	services := servicesWithNetworkName(s)
-	b.collectContainerNetworks(withOneOffs(s, services))
+	clients := withOneOffs(s, services)
+	b.collectCopies(clients)
+	b.collectContainerNetworks(clients)
+	b.addLimitsOfOutgoing()
 	for _, v := range services { // reserve the services' virtual addresses first, so that no per-node name (NODE.SERVICE) takes one of them
 		b.named[v.virtualAddress()] = true
 	}

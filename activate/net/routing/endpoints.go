@@ -153,7 +153,7 @@ func (b *routingTableBuilder) endpointOf(instances []*state.Instance) *Endpoint 
 			continue
 		}
 		e.Runs = e.Runs || (r.Phase == state.Starting || r.Phase == state.Active) && r.Exit == nil && !slices.Contains(b.down, r.Node)
-		for _, network := range r.ClusterNetworks() {
+		for _, network := range b.networksOf(r) {
 			e.Networks = addToSortedSet(e.Networks, network)
 		}
 	}

@@ -16,7 +16,7 @@ func (b *routingTableBuilder) collectContainerNetworks(services []serviceInstanc
 			if b.networks[v.system] == nil {
 				b.networks[v.system] = map[string][]string{}
 			}
-			for _, name := range r.ClusterNetworks() {
+			for _, name := range b.networksOf(r) {
 				b.networks[v.system][v.name] = addToSortedSet(b.networks[v.system][v.name], name)
 				b.members[name] = addToSortedSet(b.members[name], v.system)
 			}
@@ -26,9 +26,24 @@ func (b *routingTableBuilder) collectContainerNetworks(services []serviceInstanc
 		}
 		// The replicas of a database image are no instances, and may run on any node.
 		here := filterInstances(containers, func(r *state.Instance) bool { return r.Node == b.local.Node || r.IsImageServer() })
-		if len(here) > 0 && !slices.ContainsFunc(here, func(r *state.Instance) bool { return !r.IsInternal() }) {
-			b.table.Internal = append(b.table.Internal, state.FullName(v.system, v.name))
+		if len(here) > 0 {
+			b.limitWayOut(v, slices.ContainsFunc(here, func(r *state.Instance) bool { return !r.IsInternal() }))
 		}
+	}
+}
+
+// limitWayOut records how far a service's containers on this node may connect. leadsOut says that one of their networks is not internal.
+func (b *routingTableBuilder) limitWayOut(v serviceInstances, leadsOut bool) {
+	name, isCopy := state.FullName(v.system, v.name), b.table.Copies.Has(v.system)
+	if isCopy || !leadsOut {
+		b.table.Internal = append(b.table.Internal, name)
+	}
+	if !isCopy {
+		return
+	}
+	b.containersOfCopies[v.system] = append(b.containersOfCopies[v.system], name)
+	if leadsOut && b.s.Previews.At(v.system).Outgoing {
+		b.table.Copies.Outgoing = append(b.table.Copies.Outgoing, name)
 	}
 }
 
@@ -65,10 +80,11 @@ func (b *routingTableBuilder) systemsSharingNetwork(system, service string) (oth
 
 // containersDeniedAccess returns the full names of the containers that must not connect to a service's port because they share no network with it. It
 // considers the service's own system, the systems that only a shared network admits to the port, and the internal containers of all systems.
+// The containers of a copy are denied every port of other systems, whatever that admits.
 func (b *routingTableBuilder) containersDeniedAccess(instances []*state.Instance, port string) (names []string) {
 	own := b.networks[instances[0].System][instances[0].Service]
-	if len(own) == 0 {
-		return nil
+	if names = b.containersOfOtherCopies(instances[0].System); len(own) == 0 {
+		return names
 	}
 	neighbours := b.systemsSharingNetwork(instances[0].System, instances[0].Service)
 	for system, services := range b.networks {
@@ -86,7 +102,7 @@ func (b *routingTableBuilder) containersDeniedAccess(instances []*state.Instance
 		}
 	}
 	slices.Sort(names)
-	return names
+	return slices.Compact(names)
 }
 
 func (b *routingTableBuilder) isInternal(name string) bool {

@@ -121,7 +121,7 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 			for _, p := range in.Paths {
 				path := buildSitePath(sys.Name, p, secret)
 				if len(p.Upstreams()) > 0 {
-					path.applyUpstreamPolicy(serving.Outward(s, s.Nodes.At(self), serving.NetworksOf(s, sys.Name), p))
+					path.applyUpstreamPolicy(serving.Outward(s, s.Nodes.At(self), sys.Name, serving.NetworksOf(s, sys.Name), p))
 				}
 				if p.Files != nil && len(p.Backends) > 0 {
 					path.Backends, path.Packages = nil, packageVersions(s.ServiceInstances(sys.Name, p.Backends[0].Service), self)

@@ -37,6 +37,10 @@ func TestANodeWithdrawsAnUpstream(t *testing.T) {
 	if !routing.Sites(c.S, thisNode, nil)[0].Paths[0].Forbidden || routing.Sites(c.S, "id-n2", nil)[0].Paths[0].Forbidden {
 		t.Error("each node decides for itself")
 	}
+	c.Must(state.SetPreview{System: "default", Preview: state.Preview{CopyOf: "shop"}, Intent: c.S.Systems.At("default").Intent})
+	if !routing.Sites(c.S, "id-n2", nil)[0].Paths[0].Forbidden {
+		t.Error("a copy forwards requests to the outside")
+	}
 }
 
 func TestHairpins(t *testing.T) {

@@ -24,6 +24,7 @@ type Table struct {
 	Hosts map[string][]netip.Addr `json:"hosts,omitempty"`
 	// Internal has the full names of this node's containers that may connect only to other services, and not to the outside.
 	Internal []string `json:"internal,omitempty"`
+	Copies   Copies   `json:"copies,omitzero"`
 	// ImageServers has the full names of the replicated database images. They run in the node's network, but Internal and Apart apply to them.
 	ImageServers []string `json:"image_servers,omitempty"`
 	// Presences say where the service behind each virtual address runs, for answering pings. They are set only on a node that runs containers.

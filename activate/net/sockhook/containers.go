@@ -35,14 +35,17 @@ func (h *Hooks) Route(system, caller string, asked netip.AddrPort) (w Way, allow
 	defer h.mu.Unlock()
 	own := h.stamps.stampForSystem(system)
 	w = Way{To: asked, Priority: int(own)}
-	isInternal := slices.Contains(h.internal, caller)
+	isInternal, isOutgoing := slices.Contains(h.internal, caller), slices.Contains(h.copies.Outgoing, caller)
+	if h.copies.Has(system) && !isInternal { // the table does not list the container yet, or no longer, so no other rule keeps it in
+		return w, false
+	}
 	for _, at := range []netip.AddrPort{asked, netip.AddrPortFrom(asked.Addr(), 0)} {
 		for _, by := range []systemStamp{own, 0} {
 			k := destinationKey(at)
 			k.Stamp = by
 			if v, found := h.written[k]; found {
 				w.Instances, w.To = h.containers[at].Instances, v.redirectDestination(system, asked)
-				if v.Action == actionRedirectDNS && isInternal {
+				if v.Action == actionRedirectDNS && isInternal && !isOutgoing {
 					w.To = netip.AddrPortFrom(routing.InternalResolverAddress(system), w.To.Port())
 				}
 				w.Redirected = w.To != asked
@@ -50,6 +53,10 @@ func (h *Hooks) Route(system, caller string, asked netip.AddrPort) (w Way, allow
 				return w, v.Action != actionDeny && !slices.Contains(h.containers[at].Apart, caller) && (w.Redirected || !h.isClosedTo(caller, asked))
 			}
 		}
+	}
+	if isOutgoing && h.copies.IsOutside(asked.Addr()) {
+		local, err := localsock.IsLocal(asked.Addr()) // State does not know all addresses of this machine
+		return w, err == nil && !local
 	}
 	return w, !isInternal && !h.isClosedTo(caller, asked)
 }

@@ -36,6 +36,7 @@ type Hooks struct {
 
 	containers     map[netip.AddrPort]routing.Redirect // the rules that apply only to containers; see Table.containerRedirects
 	internal       []string
+	copies         routing.Copies
 	closeNodePorts bool
 	presences      map[netip.Addr]routing.Presence // where each service runs, by its virtual address
 }
@@ -99,7 +100,7 @@ func (h *Hooks) Set(t Table) error {
 		return fmt.Errorf("the services' ports need %d rules in the kernel, and the limit is %d", len(want), maxTableRules)
 	}
 	h.containers, h.internal, h.closeNodePorts = t.containerRedirects(), t.Internal, t.CloseNodePorts
-	h.presences = t.serviceLocationsByIP()
+	h.presences, h.copies = t.serviceLocationsByIP(), t.Copies
 	if len(want) == 0 && h.kernel == nil {
 		return nil
 	}
@@ -197,6 +198,7 @@ type Kept struct {
 	Stamps         systemStampTable                    `json:"stamps,omitempty"`
 	Containers     map[netip.AddrPort]routing.Redirect `json:"containers,omitempty"`
 	Internal       []string                            `json:"internal,omitempty"`
+	Copies         routing.Copies                      `json:"copies,omitzero"`
 	CloseNodePorts bool                                `json:"close_node_ports,omitempty"`
 	Presences      map[netip.Addr]routing.Presence     `json:"presences,omitempty"`
 }
@@ -209,7 +211,7 @@ func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 		return Kept{}, nil
 	}
 	kept = Kept{Maps: map[string]int{}, Stamps: maps.Clone(h.stamps), Containers: h.containers, Internal: h.internal, CloseNodePorts: h.closeNodePorts}
-	kept.Presences = h.presences
+	kept.Presences, kept.Copies = h.presences, h.copies
 	for name, m := range h.kernel.mapsByName() {
 		if kept.Maps[name], err = inherit((*m).FD()); err != nil {
 			return Kept{}, err
@@ -227,7 +229,7 @@ func (h *Hooks) Adopt(kept Kept) error {
 	defer h.mu.Unlock()
 	maps.Copy(h.stamps, kept.Stamps)
 	h.containers, h.internal, h.closeNodePorts = kept.Containers, kept.Internal, kept.CloseNodePorts
-	h.presences = kept.Presences
+	h.presences, h.copies = kept.Presences, kept.Copies
 	if err := h.loadBPFPrograms(kept.Maps); err != nil {
 		return err
 	}

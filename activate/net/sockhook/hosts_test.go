@@ -117,3 +117,21 @@ func TestRoutesOfContainers(t *testing.T) {
 		}
 	}
 }
+
+func TestRoutesOfCopies(t *testing.T) {
+	newLab(t)
+	table := Table{Redirects: []routing.Redirect{{From: netip.MustParseAddrPort("240.0.0.1:80"), Direct: netip.MustParseAddrPort("10.9.0.1:8000")}}, DNSPort: 98}
+	h := New()
+	h.written, h.internal = table.toBPFRules(h.stamps), []string{"closed", "open"}
+	h.copies = routing.Copies{Systems: []string{"pr-1"}, Outgoing: []string{"open"}}
+	for _, c := range []struct{ caller, asked, want string }{
+		{"closed", "240.0.0.1:80", "10.9.0.1:8000"}, {"unlisted", "240.0.0.1:80", ""}, {"unlisted", "192.0.2.9:80", ""}, {"closed", "192.0.2.9:80", ""},
+		{"open", "10.9.0.1:80", ""}, {"open", "10.9.0.2:80", ""},
+		{"closed", containerNameServer.String(), routing.InternalResolverAddress("pr-1").String() + ":98"},
+		{"open", containerNameServer.String(), routing.ResolverAddress("pr-1").String() + ":98"},
+	} {
+		if way, ok := h.Route("pr-1", c.caller, netip.MustParseAddrPort(c.asked)); ok != (c.want != "") || ok && way.To.String() != c.want {
+			t.Errorf("%v: %v, %v", c, way.To, ok)
+		}
+	}
+}

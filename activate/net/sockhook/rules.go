@@ -27,10 +27,11 @@ type Table struct {
 	Hosts   map[string][]netip.Addr  `json:"hosts,omitempty"`
 	Refused map[routing.RouteID]bool `json:"refused,omitempty"` // routes whose connect calls must fail; only for TCP, because a UDP socket would stay refused
 
-	// Internal, ImageServers and CloseNodePorts are copies of the fields with these names in routing.Table.
-	ImageServers   []string `json:"image_servers,omitempty"`
-	Internal       []string `json:"internal,omitempty"`
-	CloseNodePorts bool     `json:"close_node_ports,omitempty"`
+	// These four have the values of the fields with the same names in routing.Table.
+	ImageServers   []string       `json:"image_servers,omitempty"`
+	Internal       []string       `json:"internal,omitempty"`
+	Copies         routing.Copies `json:"copies,omitzero"`
+	CloseNodePorts bool           `json:"close_node_ports,omitempty"`
 
 	// Presences says where each service currently runs; see routing.Table.LivePresences.
 	Presences []routing.Presence `json:"presences,omitempty"`

@@ -196,7 +196,7 @@ func (r *replicaLoop) primaryAddress(s *state.State) engine.Upstream {
 		for _, port := range server.Spec.Ports {
 			up.Host, up.Port = s.AnnouncedHost(server.InstanceSpec), port
 		}
-		if _, err := netip.ParseAddr(up.Host); err != nil && server.IsInternal() && s.Nodes.At(r.cfg.Node).Redirects() { // an internal server cannot resolve the node's name
+		if _, err := netip.ParseAddr(up.Host); err != nil && (server.IsInternal() || s.IsCopy(server.System)) && s.Nodes.At(r.cfg.Node).Redirects() { // an internal server cannot resolve the node's name
 			up.Host = state.VirtualAddress(state.FullName(server.System, s.NodeName(server.Node)+"."+server.Service)).String()
 		}
 	}

@@ -77,6 +77,7 @@ func (p *proxyProcess) loadConfigFile(name File, content []byte) error {
 		p.ingress.SetSites(r.Sites) // set the sites before the routing table, so that a request whose route disappears finds the site's new service
 		p.forward.SetTable(r.Table)
 		p.resolver.SetNames(r.Table.AllNames())
+		p.resolver.SetCopies(r.Table.Copies)
 		p.systems.Store(&systems)
 	case FileCertificates:
 		var c routing.Certificates

@@ -31,6 +31,7 @@ type Resolver struct {
 
 	upstreams func() []string
 	zone      atomic.Pointer[zone]
+	copies    atomic.Pointer[routing.Copies]
 
 	mu       sync.Mutex
 	forwards map[string]int // number of forwarded queries in flight, by system
@@ -40,6 +41,7 @@ type Resolver struct {
 func New(upstreams func() []string) *Resolver {
 	r := &Resolver{upstreams: upstreams, forwards: map[string]int{}}
 	r.SetNames(nil)
+	r.SetCopies(routing.Copies{})
 	return r
 }
 
@@ -59,6 +61,9 @@ func readUpstreams(path string) (servers []string) {
 
 // SetNames replaces the service names that the resolver answers for.
 func (r *Resolver) SetNames(names []routing.Name) { r.zone.Store(newZone(names)) }
+
+// SetCopies replaces the host names that do not exist for the copies of systems.
+func (r *Resolver) SetCopies(c routing.Copies) { r.copies.Store(&c) }
 
 // client describes the sender of a query.
 type client struct {
@@ -106,6 +111,8 @@ func (r *Resolver) answerLocally(from client, query *dns.Msg) *dns.Msg {
 		reply := newReply(query, dns.RcodeSuccess)
 		reply.Authoritative, reply.Answer = true, records
 		return reply
+	case r.copies.Load().Hides(from.system, strings.ToLower(strings.TrimSuffix(q.Name, "."))):
+		return newReply(query, dns.RcodeNameError)
 	case r.upstreams == nil:
 		if r.OnUnknownHost != nil && q.Qtype == dns.TypeA {
 			r.OnUnknownHost(strings.TrimSuffix(q.Name, "."))

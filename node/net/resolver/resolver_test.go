@@ -48,10 +48,11 @@ func summary(reply *dns.Msg) string {
 func TestAnswers(t *testing.T) {
 	for _, network := range []string{"udp", "tcp"} {
 		outside := New(nil)
-		outside.SetNames([]routing.Name{{Address: netip.MustParseAddr("192.0.2.1"), Full: "wiki.shop.internal"}})
+		outside.SetNames([]routing.Name{{Address: netip.MustParseAddr("192.0.2.1"), Full: "wiki.shop.internal"}, {Address: netip.MustParseAddr("192.0.2.2"), Full: "www.live.test"}})
 		upstreams := []string{serve(t, New(func() []string { return nil }), network), serve(t, outside, network)} // the first one fails
 		r := New(func() []string { return upstreams })
 		r.SetNames(names)
+		r.SetCopies(routing.Copies{Systems: []string{"shop"}, Hosts: []string{"*.live.test"}})
 		at := serve(t, r, network)
 		for question, want := range map[string]string{
 			"A dB.":                       "NOERROR 240.0.0.1",
@@ -59,6 +60,7 @@ func TestAnswers(t *testing.T) {
 			"A localhost.":                "NOERROR 127.0.0.1",
 			"A posts.":                    "NXDOMAIN",
 			"A wiki.shop.internal.":       "NOERROR 192.0.2.1",
+			"A WWW.live.test.":            "NXDOMAIN",
 			"AAAA db.":                    "NOERROR",
 			"PTR 2.0.0.240.in-addr.arpa.": "NOERROR db.blog.internal.",
 			"AXFR internal.":              "REFUSED",
