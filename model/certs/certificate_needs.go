@@ -42,17 +42,29 @@ func CertificateNeeds(s *state.State) map[string]CertificateNeed {
 	for name, sys := range s.Systems.Refs("") {
 		for _, need := range append(certificateNeedsOfApprovedHosts(s, name), certificateNeedsOfIngresses(s, name, sys.AllIngresses())...) {
 			if inForce, twice := needs[need.Host]; twice { // The host's current ingress chooses the certificate, but the nodes of its pending ingress already get the private key.
-				coming := need.Ingress.Nodes
-				if need = inForce; len(coming) == 0 {
-					need.Ingress.Nodes = nil
-				} else if len(need.Ingress.Nodes) > 0 {
-					need.Ingress.Nodes = slices.Concat(need.Ingress.Nodes, coming)
-				}
+				inForce.Ingress = withNodesOf(s, name, inForce.Ingress, need.Ingress)
+				need = inForce
 			}
 			needs[need.Host] = need
 		}
 	}
 	return needs
+}
+
+// withNodesOf returns an ingress that is also served by the nodes of another one.
+func withNodesOf(s *state.State, system string, in, other state.Ingress) state.Ingress {
+	if len(in.Nodes) > 0 && len(other.Nodes) > 0 {
+		in.Nodes = slices.Concat(in.Nodes, other.Nodes)
+		return in
+	}
+	workers := state.IngressWorkers{AreLimited: true}
+	for id, n := range s.Nodes.Refs("") {
+		if !n.Server && (n.Serves(system, in) || n.Serves(system, other)) {
+			workers.IDs = append(workers.IDs, id)
+		}
+	}
+	in.Nodes, in.Workers = nil, workers
+	return in
 }
 
 func certificateNeedsOfIngresses(s *state.State, system string, ingresses []state.Ingress) (needs []CertificateNeed) {

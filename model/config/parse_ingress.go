@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config/syntax"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -24,7 +25,8 @@ const (
 // Ingress is a parsed ingress block. Nothing in it depends on the nodes on which services are placed.
 type Ingress struct {
 	state.Ingress
-	Range hcl.Range
+	Range     hcl.Range
+	BelongsTo []string // services whose placement rules apply to the ingress, besides those of its backends
 }
 
 // readIngresses reads all ingress blocks. The services must have been read first.
@@ -35,13 +37,13 @@ func (p *parser) readIngresses(blocks []block) {
 			continue
 		}
 		in := p.readIngress(b, hosts)
-		size := ingressSize(in)
+		size := ingressSize(in.Ingress)
 		if total += size; size > maxIngressBytes || total > maxAllIngressBytes {
 			p.rep.fail(b.at, "Use shorter lists, or wildcards in place of many hosts.", "the settings of one ingress may have at most %d KB, and all ingresses of a model at most %d KB together", maxIngressBytes>>10, maxAllIngressBytes>>10)
 			return
 		}
 		if len(in.Hosts) > 0 {
-			p.model.Ingresses = append(p.model.Ingresses, Ingress{in, b.at})
+			p.model.Ingresses = append(p.model.Ingresses, in)
 		}
 	}
 	slices.SortFunc(p.model.Ingresses, func(a, b Ingress) int { return strings.Compare(a.Name(), b.Name()) })
@@ -54,7 +56,7 @@ func ingressSize(in state.Ingress) int {
 	return page + len(encoded)
 }
 
-func (p *parser) readIngress(b block, hosts map[string]hcl.Range) state.Ingress {
+func (p *parser) readIngress(b block, hosts map[string]hcl.Range) Ingress {
 	r := p.read
 	c := r.content(b.body, shape("ingress", fmt.Sprintf("ingress %q", b.name.text)))
 	names := r.readIngressHosts(b, c.has("hosts"), hosts)
@@ -81,7 +83,17 @@ func (p *parser) readIngress(b block, hosts map[string]hcl.Range) state.Ingress 
 			p.rep.fail(b.at, "Redirect to another host, or to a path that has a service.", "path %s of %s would redirect to itself in an endless loop", from.Prefix, c.what)
 		}
 	}
-	return in
+	return Ingress{Ingress: in, Range: b.at, BelongsTo: p.readIngressOwners(c.has("belongs_to"))}
+}
+
+func (p *parser) readIngressOwners(a *attribute) (names []string) {
+	for _, name := range p.read.stringsOf(a, nil) {
+		if p.services[name.text] == nil {
+			p.rep.fail(name.at, suggest.WayOut(name.text, p.serviceNames(), "Remove the name from the list."), "there is no service %q", name.text)
+		}
+		names = append(names, name.text)
+	}
+	return names
 }
 
 // readApprovalPath reads approve_hosts. The empty string turns it off, so that a variable can.

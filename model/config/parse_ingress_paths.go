@@ -286,7 +286,7 @@ func (r *reader) readHTTPHeaders(a *attribute, inherited map[string]string) map[
 	}
 	out := map[string]string{}
 	maps.Copy(out, inherited)
-	for _, x := range r.pairsOf(a) {
+	for _, x := range r.readMapWithSecrets(a) {
 		name := r.readHeaderName(x.key)
 		if out[name] = strings.TrimSpace(x.value.text); !httpguts.ValidHeaderFieldValue(out[name]) {
 			r.rep.fail(x.value.at, "Write the header's value on one line.", "header %s has a control character", name)

@@ -75,19 +75,24 @@ func (r *reader) refuseBeside(c content, beside string, names ...string) {
 // attributeName reads the name of an attribute of nodes.
 func (r *reader) attributeName(a *attribute) (string, bool) {
 	name, ok := r.stringOf(a, "zone")
-	if ok && (name == "name" || hclsyntax.ValidIdentifier(name)) {
-		return name, true
+	if !ok || !r.checkAttributeName(a, name) {
+		return "", false
 	}
-	if ok {
+	return name, true
+}
+
+func (r *reader) checkAttributeName(a *attribute, name string) bool {
+	isValid := hclsyntax.ValidIdentifier(name)
+	if !isValid {
 		r.rep.fail(a.expr.Range(), `Write only the attribute's name, such as "zone". The form node.zone is for expressions.`, "%q cannot be an attribute of nodes", name)
 	}
-	return "", false
+	return isValid
 }
 
 // comparison reads attribute, operator and value. Without an operator a list of values means "in".
 func (r *reader) comparison(k *Constraint, c content) *Constraint {
 	var ok bool
-	if k.Attribute, ok = r.attributeName(c.has("attribute")); !ok {
+	if k.Attribute, ok = r.stringOf(c.has("attribute"), "zone"); !ok || k.Attribute != state.AttrRole && !r.checkAttributeName(c.has("attribute"), k.Attribute) {
 		return nil
 	}
 	value := c.has("value")
@@ -134,7 +139,11 @@ func (r *reader) values(k *Constraint, c content, v cty.Value) *Constraint {
 		k.Values = append(k.Values, text)
 	}
 	numeric := slices.Contains([]string{OpLess, OpAtMost, OpMore, OpAtLeast}, k.Operator)
+	isNoRole := func(text string) bool { return text != state.RoleManager && text != state.RoleWorker }
 	switch {
+	case k.Attribute == state.AttrRole && slices.ContainsFunc(k.Values, isNoRole): // with !=, a misspelled role would exclude nothing
+		r.rep.fail(value.expr.Range(), "Write manager or worker.", "%s cannot be %q", k.Attribute, strings.Join(k.Values, ", "))
+		return nil
 	case len(k.Values) == 0:
 		r.rep.fail(value.expr.Range(), "List at least one value.", "constraint on %s has an empty list", k.Attribute)
 		return nil

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/budget"
+	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
@@ -39,8 +41,11 @@ func (e *problemChecker) checkSnapshotCopies(r *state.Instance) {
 		return
 	}
 	gaps := e.missingSnapshotCopyReasons(newest)
-	isSick := func(g shortfall) bool { return e.s.Nodes.At(g.node).Sick != "" }
-	hasRoom := has+len(slices.DeleteFunc(slices.Clone(gaps), isSick)) >= wanted
+	trust := plan.TrustIn(config.ParseKnown, e.s)
+	takesNone := func(g shortfall) bool {
+		return e.s.Nodes.At(g.node).Sick != "" || !trust.Allows(g.node, r.CustodyKey(), plan.HoldCopy)
+	}
+	hasRoom := has+len(slices.DeleteFunc(slices.Clone(gaps), takesNone)) >= wanted
 	if hasRoom && !e.isSnapshotCopyOverdue(r, newest, wanted) {
 		return
 	}
@@ -162,12 +167,15 @@ func (e *problemChecker) isSnapshotCopyOverdue(r *state.Instance, newest state.S
 
 // missingSnapshotCopyReasons returns, for each member that could store the snapshot but does not, the reason why.
 func (e *problemChecker) missingSnapshotCopyReasons(snap state.Snapshot) (gaps []shortfall) {
+	trust := plan.TrustIn(config.ParseKnown, e.s)
 	for id, n := range e.s.Nodes.All() {
 		if n.Left || n.Removed || !n.Accepts(snap.System) || slices.Contains(snap.Holders, id) {
 			continue
 		}
 		why := "has not fetched the snapshot"
 		switch {
+		case !trust.Allows(id, snap.CustodyKey(), plan.HoldCopy):
+			why = "is a worker on which the service may not run"
 		case n.Down:
 			why = "is down"
 		case n.Draining:

@@ -123,13 +123,15 @@ func (in Compose) composer() *composer {
 	c.checkServersAndMirrors()
 	c.checkReplicaConversions()
 	c.lookUpNodes()
-	c.checkIngresses()
 	return c
 }
 
 // Run composes the manifest. If the diagnostics contain errors, the manifest is not valid.
 func (in Compose) Run() (diff.Manifest, config.Diagnostics) {
 	c := in.composer()
+	c.ingresses = in.withAdmittedWorkers(c.ingresses)
+	c.warnOfWorkersWithoutIngress()
+	c.checkIngresses()
 	if c.diags.HasErrors() {
 		return diff.Manifest{}, c.diagnosticsToReport()
 	}

@@ -44,6 +44,9 @@ func (c *composer) checkIngresses() {
 		}
 	}
 	for _, in := range c.in.Model.Ingresses {
+		if planned, isDeployed := findIngress(c.ingresses, in.Name()); isDeployed {
+			in.Workers = planned.Workers
+		}
 		c.checkUpstreams(in)
 		c.checkStaticFileRoots(in)
 		for _, name := range in.Nodes {

@@ -527,6 +527,8 @@ func (c *composer) mismatchOfNode(s *config.Service, id string) string {
 		return "the node cannot run containers: install the package runc on it; if runc is installed, run isonomia doctor on that node to find the cause"
 	case mountsNixStore(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
 		return "the node's agent is not root or may not mount file systems, which programs from the Nix store require"
+	case c.withholdsSiteFrom(s, n):
+		return "the node is a worker that serves no ingress with these files"
 	case !c.declares(n.Name):
 		return "the model has node blocks, but none for this node"
 	case !c.in.pinAllows(s.Name, n.Name):
@@ -654,6 +656,9 @@ func (c *composer) askedOf(s *config.Service) string {
 	}
 	if s.Replicates() || c.in.replicaConversionSource(s) != "" {
 		b.WriteString(" server " + s.Name)
+	}
+	if len(c.ingressesWithFilesOf(s)) > 0 {
+		b.WriteString(" site " + s.Name)
 	}
 	if len(hostPathMounts(s))+len(publishedAddresses(s)) > 0 {
 		b.WriteString(" paths and addresses of " + s.Name)

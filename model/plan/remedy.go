@@ -105,7 +105,11 @@ func (x *Stakes) suggestFixForSingleDataCopy(lost []Fate) Remedy {
 		every, _ := x.scheduledCopyInterval(s)
 		return every == 0
 	})
-	hasOtherNode := slices.ContainsFunc(x.nodes, func(id string) bool { return id != lost[0].Node && x.in.State.Nodes.At(id).Takes() })
+	trust := x.dataAccessRules()
+	hasOtherNode := slices.ContainsFunc(x.nodes, func(id string) bool {
+		mayHold := func(s *config.Service) bool { return trust.Allows(id, x.in.custodyKeyOf(s), HoldCopy) }
+		return id != lost[0].Node && x.in.State.Nodes.At(id).Takes() && slices.ContainsFunc(unprotected, mayHold)
+	})
 	switch {
 	case len(unprotected) > 0 && hasOtherNode:
 		return x.suggestMoreDataCopies(unprotected)

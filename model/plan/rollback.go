@@ -176,7 +176,7 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 	m := diff.Manifest{ConnectsTo: connectionsOf(kept), OfCompose: parsed.IsCompose(), Instances: instances, Policies: policies(kept), Returns: returns, Moves: parsed.Distribution.Moves}
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
 	m.Digest = DigestInstances(instances, query.SortedValues(c.reserved))
-	diff.Publish(&m, ingressesWithoutExcluded(parsed, in.Excluded))
+	diff.Publish(&m, composeParsed(s, in, parsed).withAdmittedWorkers(ingressesWithoutExcluded(parsed, in.Excluded)))
 	return m
 }
 

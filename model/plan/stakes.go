@@ -231,9 +231,10 @@ func (x *Stakes) stopsWithoutLeader(s *config.Service) bool {
 
 // scheduledCopyInterval returns how often a service's data is copied to another node, or else to a backup remote. 0 means never.
 func (x *Stakes) scheduledCopyInterval(s *config.Service) (every time.Duration, isBackup bool) {
+	trust := x.dataAccessRules()
 	canHold := func(id string) bool {
 		n := x.in.State.Nodes.At(id)
-		return n.Takes() && n.Sick == "" && !slices.Contains(x.where[s.Name], id)
+		return n.Takes() && n.Sick == "" && !slices.Contains(x.where[s.Name], id) && trust.Allows(id, x.in.custodyKeyOf(s), HoldCopy)
 	}
 	isCopied := x.dataPolicyOf(s).Copies > 1 && slices.ContainsFunc(x.nodes, canHold)
 	if holder := snapshots.SecondHolder(x.in.State, x.in.System, s.Name); holder != "" && canHold(holder) {

@@ -49,7 +49,7 @@ func (c *composer) dataAccessRules() *Trust {
 }
 
 // Allows reports whether a node may get a component's data or key in the given way. Managers can read everything anyway. A worker gets only what it
-// could get by running the service, and copies that no other node could store. A dedicated worker gets nothing of other systems.
+// could get by running the service. A dedicated worker gets nothing of other systems.
 func (t *Trust) Allows(node, component string, what Holding) bool {
 	system, service, _ := state.SplitCustodyKey(component)
 	if !t.s.IsMember(node) || !t.s.Nodes.At(node).Accepts(system) {
@@ -61,10 +61,8 @@ func (t *Trust) Allows(node, component string, what Holding) bool {
 	switch what {
 	case HoldTestRestore:
 		return slices.ContainsFunc(t.s.ServiceInstances(system, service), func(r state.Instance) bool { return r.Node == node && !r.Obsolete })
-	case HoldReplica:
+	case HoldReplica, HoldCopy:
 		return t.nodesAllowedByModel(component)[node]
-	case HoldCopy:
-		return t.nodesAllowedByModel(component)[node] || t.hasTooFewTrustedNodes(component, t.s.PolicyOf(component).Copies)
 	case HoldKey: // A node that had the data keeps the key, because it must still be able to save that data.
 		isDue := func(snap state.Snapshot) bool { return !snap.Kind().IsStray() && t.MayHold(node, snap) }
 		_, owesCopy := t.s.AwaitedLoss(component, node)
@@ -73,22 +71,6 @@ func (t *Trust) Allows(node, component string, what Holding) bool {
 		return t.s.Keys.At(component).ReadBy(node) || snapshots.Hosts(t.s, node, component) || hasMirror || slices.ContainsFunc(t.s.ComponentSnapshots(component), isDue)
 	}
 	return false
-}
-
-// hasTooFewTrustedNodes reports whether the cluster has fewer trusted nodes than a component needs copies. A node that is down still counts, because
-// a key given to a worker during a reboot cannot be taken back. A drained manager counts only if the model allows it, because it may be drained
-// permanently.
-func (t *Trust) hasTooFewTrustedNodes(component string, copies int) bool {
-	trusted := 0
-	for id, n := range t.s.Nodes.Refs("") {
-		if n.Left || n.Removed {
-			continue
-		}
-		if offersRoom := n.Server && !n.Draining; offersRoom || t.nodesAllowedByModel(component)[id] {
-			trusted++
-		}
-	}
-	return trusted < copies
 }
 
 func (t *Trust) nodesAllowedByModel(component string) map[string]bool {
@@ -127,7 +109,15 @@ func (c *composer) servicesSharingNode(s *config.Service) []*config.Service {
 	if s.Carried {
 		s = c.in.Model.Service(s.Container)
 	}
-	return slices.Concat(c.colocatedServices(s), c.serverWithHostedServices(s))
+	together := slices.Concat(c.colocatedServices(s), c.serverWithHostedServices(s))
+	volumes := map[string]bool{}
+	for _, v := range together {
+		volumes[v.Name] = v.Type == types.Volume
+	}
+	// A volume is not placed together with users that are undeployed, or that mount it as a host path, but it has their data.
+	return append(together, query.FilterServices(c.in.Model.Services, func(user *config.Service) bool {
+		return slices.Contains(user.HostPaths, s.Name) || slices.ContainsFunc(user.Binds(), func(b state.Bind) bool { return volumes[b.Shared] })
+	})...)
 }
 
 // isNodeForbidden reports whether the model or a worker's dedication forbids a node to a service, regardless of installed software and free
@@ -203,7 +193,7 @@ func (t *Trust) ReadableBy(node string) Readable {
 }
 
 // WantedHolders returns the nodes that should store a snapshot. It keeps the current holders that are up and not drained. If the policy wants more,
-// it adds managers, then workers that the model allows, then other workers if necessary. Other zones are preferred only within each of these classes,
+// it adds managers, and then workers that the model allows. Other zones are preferred only within each of these classes,
 // because a worker could lie about its zone. A rendezvous hash breaks ties.
 func (t *Trust) WantedHolders(snap state.Snapshot) []string {
 	s, component := t.s, snap.CustodyKey()
@@ -247,7 +237,6 @@ func (t *Trust) WantedHolders(snap state.Snapshot) []string {
 	})
 	for _, trusted := range []func(id string) bool{
 		func(id string) bool { return s.Nodes.At(id).Server },
-		func(id string) bool { return t.nodesAllowedByModel(component)[id] },
 		func(id string) bool { return t.Allows(id, component, HoldCopy) },
 	} {
 		for _, otherZone := range []bool{true, false} {

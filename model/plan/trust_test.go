@@ -81,8 +81,8 @@ func TestTrustChoosesCopies(t *testing.T) {
 		"nothing keeps workers out":     {``, "", down, "n1 n3"},
 		"a constraint does":             {``, byName, down, "n1"},
 		"the pin names a worker":        {`pg = ["n1", "n3"]`, "", alone, "n1 n3"},
-		"too few managers":              {`pg = ["n1"]`, "", alone, "n1 n2 n3"},
-		"a manager that is to run none": {`pg = ["n1"]`, "", drained, "n1 n3"},
+		"too few managers":              {`pg = ["n1"]`, "", alone, "n1"},
+		"a manager that is to run none": {`pg = ["n1"]`, "", drained, "n1"},
 	} {
 		c := newPGCluster(t, 3)
 		c.demote("n3")

@@ -74,13 +74,12 @@ func (c *composer) findConfidentialItemsOnWorkers(workers []string, instances []
 			continue
 		}
 		component := c.in.custodyKeyOf(service)
-		needsAnyHolder := query.IsManaged(service) && trust.hasTooFewTrustedNodes(component, service.State.Copies)
 		for _, id := range workers {
 			isThere, admitted := runs[serviceOn{service.Name, id}], trust.nodesAllowedByModel(component)[id]
 			// Which of the allowed workers gets a replica or a copy is decided later, so each one counts.
 			getsReplica := admitted && (service.Replicates() && service.State.Replicas > 0 || service.OnMirror())
-			getsCopy := needsAnyHolder || admitted && query.IsManaged(service) && service.State.Copies > countAvailableManagers(s)
-			if hasData && (isThere || admitted || getsCopy) {
+			getsCopy := admitted && query.IsManaged(service) && service.State.Copies > countAvailableManagers(s)
+			if hasData && (isThere || admitted) {
 				shares[confidentialItemOnWorker{s.NodeName(id), confidentialData, service.Name}] = isThere || getsReplica || getsCopy
 			}
 			if hasSecrets[service.Name] && (isThere || admitted) {

@@ -1,6 +1,7 @@
 package plan_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -80,11 +81,12 @@ func TestPlanSaysWhatAWorkerReceives(t *testing.T) {
 	on := func(nodes string) string { return modeltest.Pin("app = [" + nodes + "]") }
 	withSecret := programWith("", "env = { PASSWORD = secret.s }")
 	for text, want := range map[string]string{
-		withSecret + on(`"n2"`):                              "the worker n2 will receive the secrets of app",
-		withSecret + on(`"n1"`):                              "",
-		programWith("", "") + on(`"n2"`):                     "",
-		programWith("state {}", "") + on(`"n1"`):             "",
-		programWith("state { copies = 2 }", "") + on(`"n1"`): "the worker n2 will receive the data of app",
+		withSecret + on(`"n2"`):                                    "the worker n2 will receive the secrets of app",
+		withSecret + on(`"n1"`):                                    "",
+		programWith("", "") + on(`"n2"`):                           "",
+		programWith("state {}", "") + on(`"n1"`):                   "",
+		programWith("state { copies = 2 }", "") + on(`"n1"`):       "",
+		programWith("state { copies = 2 }", "") + on(`"n1", "n2"`): "the worker n2 will receive the data of app",
 		guardedSite: "the worker n2 will receive the TLS key of shop.test and the basic_auth passwords of shop.test",
 		strings.Replace(guardedSite, "{\n", "{\n nodes = [\"n1\"]\n", 1): "",
 	} {
@@ -107,5 +109,69 @@ func TestPlanSaysWhatAWorkerReceives(t *testing.T) {
 	}
 	if got := warnings(newWorkerCluster(t), modeltest.CarriedDatabase("replicas = 1")); !strings.Contains(got, "will receive the data of db, pg") {
 		t.Errorf("with a replica: %q", got)
+	}
+}
+
+func TestWorkerServesOnlyWhatMayRunOnIt(t *testing.T) {
+	t.Parallel()
+	site := func(rules, settings string) string {
+		return modeltest.Service("web", modeltest.Port+"\n"+rules) + "ingress \"shop.test\" {\n basic_auth = { staff = secret.s }\n" + settings + "\n}\n"
+	}
+	role := func(operator, value string) string {
+		return fmt.Sprintf("constraint {\n attribute = \"node.role\"\n operator = %q\n value = %q\n}", operator, value)
+	}
+	const toWeb, redirect = `service = "web"`, "redirect = \"https://example.com\"\n"
+	for text, want := range map[string]bool{
+		site("", toWeb): true,
+		site("", toWeb) + modeltest.Pin(`web = ["n1"]`):                              false,
+		site("", toWeb+"\nnodes = [\"n1\", \"n2\"]") + modeltest.Pin(`web = ["n1"]`): true,
+		site(role("=", "manager"), toWeb):                                            false,
+		site(role("!=", "manager"), toWeb):                                           true,
+		site(role("=", "manager"), redirect):                                         true,
+		site(role("=", "manager"), redirect+`belongs_to = ["web"]`):                  false,
+	} {
+		c := newWorkerCluster(t)
+		c.Announce(state.AttrRole, state.RoleManager, "n2")
+		c.Run(text)
+		in := c.S.Systems.At("default").Ingresses()[0]
+		getsPassword := slices.ContainsFunc(state.UnsealedIngressSecrets(c.S), func(seal state.SecretSeal) bool { return seal.Node == "id-n2" })
+		if serves := c.S.Nodes.At("id-n2").Serves("default", in); serves != want || getsPassword != want || !c.S.Nodes.At("id-n1").Serves("default", in) {
+			t.Errorf("the worker serves: %t, and gets the password: %t:\n%s", serves, getsPassword, text)
+		}
+		if later := (state.Node{ID: "id-n3", Name: "n3"}); !want && later.Serves("default", in) {
+			t.Errorf("a new worker serves:\n%s", text)
+		}
+	}
+}
+
+func TestIngressOfAnEarlierReleaseKeepsItsWorkersUntilADeployment(t *testing.T) {
+	t.Parallel()
+	text := modeltest.Service("web", modeltest.Port) + "ingress \"shop.test\" {\n service = \"web\"\n}\n" + modeltest.Pin(`web = ["n1"]`)
+	for system, isAffected := range map[string]bool{"default": true, "other": false} {
+		c := newWorkerCluster(t, system)
+		c.Run(text)
+		c.S.Systems.At("default").WantedIngresses()[0].Workers = state.IngressWorkers{}
+		if c.Decide(); c.S.Systems.At("default").WantedIngresses()[0].Workers.AreLimited {
+			t.Errorf("with a worker for %s, the cluster changes the ingress by itself", system)
+		}
+		p := c.Plan(text)
+		if warns := strings.Contains(strings.Join(p.Warnings, "\n"), "is not served by n2"); warns != isAffected || (len(p.IngressChanges) > 0) != isAffected {
+			t.Errorf("with a worker for %s: %v, %q", system, p.IngressChanges, p.Warnings)
+		}
+	}
+}
+
+func TestAdmittedWorkerServesOnceItFits(t *testing.T) {
+	t.Parallel()
+	c := newWorkerCluster(t)
+	c.Announce(state.AttrZone, "a", "n1")
+	c.Announce(state.AttrZone, "b", "n2")
+	c.Run(modeltest.Service("web", modeltest.Port+"\nconstraint {\n attribute = \"zone\"\n value = \"a\"\n}") + "ingress \"shop.test\" {\n service = \"web\"\n}\n")
+	for _, zone := range []string{"b", "a", "b"} {
+		c.Announce(state.AttrZone, zone, "n2")
+		c.Decide()
+		if serves := c.S.Nodes.At("id-n2").Serves("default", c.S.Systems.At("default").Ingresses()[0]); serves != (zone == "a") {
+			t.Errorf("in zone %s, the worker serves: %t", zone, serves)
+		}
 	}
 }

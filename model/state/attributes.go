@@ -21,6 +21,9 @@ const (
 	AttrLacks    = "lacks"     // programs that services required and that are missing, separated by commas
 )
 
+// AttrRole stands for a node's Role in constraints. No node announces it, because a worker could claim to be a manager.
+const AttrRole = "node.role"
+
 // AttrServerVersions lists the node's database servers that deployed models use, each with its product and version; or None.
 const AttrServerVersions = "server_versions"
 

@@ -13,7 +13,7 @@ type Ingress struct {
 	// Paths is sorted with the longest prefix first. Each path has all its settings, and inherits none from shorter prefixes.
 	Paths []IngressPath `cbor:"2,keyasint" json:"paths"`
 	TLS   IngressTLS    `cbor:"3,keyasint" json:"tls"`
-	// Nodes names the nodes that serve the ingress. Empty means all nodes.
+	// Nodes names the nodes that serve the ingress. Empty means all managers, and the workers that Workers admits.
 	Nodes []string `cbor:"4,keyasint,omitempty" json:"nodes,omitempty"`
 	// TrustedProxies lists the networks of load balancers that may report the client's address, by X-Forwarded-For or ProxyProtocol.
 	TrustedProxies []string `cbor:"5,keyasint,omitempty" json:"trusted_proxies,omitempty"`
@@ -28,6 +28,15 @@ type Ingress struct {
 	Hairpin Hairpin `cbor:"10,keyasint,omitempty" json:"hairpin,omitempty"`
 	// ApproveHosts is the path, with any query, at which the ingress asks its service whether to serve a host that no ingress names. Since seventhRelease.
 	ApproveHosts string `cbor:"11,keyasint,omitempty" json:"approve_hosts,omitempty"`
+	// Workers counts only if Nodes is empty. Since eighthRelease.
+	Workers IngressWorkers `cbor:"12,keyasint,omitzero" json:"workers,omitzero"`
+}
+
+// IngressWorkers keeps an ingress away from the workers on which its services may not run. The zero value admits all workers. It lists those that are
+// admitted, so that a worker which joins later gets no key before a plan has judged it.
+type IngressWorkers struct {
+	AreLimited bool     `cbor:"1,keyasint,omitempty" json:"limited,omitempty"`
+	IDs        []string `cbor:"2,keyasint,omitempty" json:"ids,omitempty"`
 }
 
 // IngressPath says what happens to the requests below a prefix. It has Backends, an Upstream or a Redirect.
@@ -41,7 +50,7 @@ type IngressPath struct {
 	RedirectStatus int               `cbor:"6,keyasint,omitempty" json:"redirect_status,omitempty"`
 	Allow          []string          `cbor:"7,keyasint,omitempty" json:"allow,omitempty"`      // client networks that may connect; empty means all
 	BasicAuth      map[string]string `cbor:"8,keyasint,omitempty" json:"basic_auth,omitempty"` // maps a user name to the secret that has the password
-	Headers        map[string]string `cbor:"9,keyasint,omitempty" json:"headers,omitempty"`    // response headers to set; an empty value removes the header
+	Headers        map[string]string `cbor:"9,keyasint,omitempty" json:"headers,omitempty"`    // response headers to set; an empty value removes the header, and a value may have a SecretPlaceholder
 	MaxBody        int64             `cbor:"10,keyasint,omitempty" json:"max_body,omitempty"`  // the largest request body in bytes; 0 means no limit
 	IdleTimeout    time.Duration     `cbor:"11,keyasint,omitempty" json:"idle_timeout,omitempty"`
 
@@ -51,7 +60,7 @@ type IngressPath struct {
 	Affinity       Affinity          `cbor:"13,keyasint,omitempty" json:"affinity,omitempty"`
 	Compress       bool              `cbor:"14,keyasint,omitempty" json:"compress,omitempty"`
 	BufferRequests int64             `cbor:"15,keyasint,omitempty" json:"buffer_requests,omitempty"` // the largest chunked request body to buffer, in bytes; 0 streams request bodies without buffering
-	RequestHeaders map[string]string `cbor:"16,keyasint,omitempty" json:"request_headers,omitempty"` // request headers to set; an empty value removes the header
+	RequestHeaders map[string]string `cbor:"16,keyasint,omitempty" json:"request_headers,omitempty"` // like Headers, for requests
 	Auth           *ForwardAuth      `cbor:"17,keyasint,omitempty" json:"forward_auth,omitempty"`
 	Files          *IngressFiles     `cbor:"18,keyasint,omitempty" json:"files,omitempty"`    // static files to serve from the package that is the only backend
 	Upstream       string            `cbor:"19,keyasint,omitempty" json:"upstream,omitempty"` // HOST:PORT of a server outside the system
@@ -121,7 +130,13 @@ func (in Ingress) Name() string { return in.Hosts[0] }
 
 // Serves reports whether the node answers requests for an ingress of a system, and so receives its TLS keys and passwords.
 func (n Node) Serves(system string, in Ingress) bool {
-	return !n.Removed && n.Accepts(system) && (len(in.Nodes) == 0 || slices.Contains(in.Nodes, n.Name))
+	if n.Removed || !n.Accepts(system) {
+		return false
+	}
+	if len(in.Nodes) > 0 {
+		return slices.Contains(in.Nodes, n.Name)
+	}
+	return n.Server || !in.Workers.AreLimited || slices.Contains(in.Workers.IDs, n.ID)
 }
 
 // Backends returns the backends of all paths, including the services that authenticate clients (ForwardAuth).
@@ -135,17 +150,29 @@ func (in Ingress) Backends() (all []IngressBackend) {
 	return all
 }
 
-// basicAuthSecrets returns the password secrets, which the nodes that serve the ingress need. TLS secrets are read only by the leader.
-func (in Ingress) basicAuthSecrets() (names []string) {
+// ServesFilesOf reports whether the ingress serves a package as static files.
+func (in Ingress) ServesFilesOf(service string) bool {
+	return slices.ContainsFunc(in.Paths, func(p IngressPath) bool {
+		return p.Files != nil && len(p.Backends) > 0 && p.Backends[0].Service == service
+	})
+}
+
+// requestSecrets returns the secrets in passwords and headers, which the nodes that serve the ingress need. TLS secrets are read only by the leader.
+func (in Ingress) requestSecrets() (names []string) {
 	for _, p := range in.Paths {
 		names = slices.AppendSeq(names, maps.Values(p.BasicAuth))
+		for _, headers := range []map[string]string{p.Headers, p.RequestHeaders} {
+			for _, value := range headers {
+				names = append(names, SecretsIn(value)...)
+			}
+		}
 	}
 	return names
 }
 
 // Secrets returns the sorted names of the secrets that the ingress uses.
 func (in Ingress) Secrets() []string {
-	names := in.basicAuthSecrets()
+	names := in.requestSecrets()
 	if in.TLS.Mode == TLSOwn {
 		names = append(names, in.TLS.Certificate, in.TLS.Key)
 	}
@@ -160,7 +187,9 @@ func (in Ingress) Secrets() []string {
 }
 
 // HasPasswords reports whether any path of the ingress requires basic authentication.
-func (in Ingress) HasPasswords() bool { return len(in.basicAuthSecrets()) > 0 }
+func (in Ingress) HasPasswords() bool {
+	return slices.ContainsFunc(in.Paths, func(p IngressPath) bool { return len(p.BasicAuth) > 0 })
+}
 
 // IngressesUsing returns the sorted names of the system's ingresses that use a secret.
 func (sys System) IngressesUsing(secret string) (names []string) {
@@ -173,12 +202,12 @@ func (sys System) IngressesUsing(secret string) (names []string) {
 	return slices.Compact(names)
 }
 
-// UnsealedIngressSecrets returns the ingress passwords that are not yet encrypted for a node that serves the ingress. See UnsealedSecrets.
+// UnsealedIngressSecrets returns the secrets in passwords and headers that are not yet encrypted for a node that serves the ingress. See UnsealedSecrets.
 func UnsealedIngressSecrets(s *State) (missing []SecretSeal) {
 	for _, sys := range s.Systems.All() {
 		users := map[string][]Ingress{}
 		for _, in := range sys.AllIngresses() {
-			for _, name := range in.basicAuthSecrets() {
+			for _, name := range in.requestSecrets() {
 				users[name] = append(users[name], in)
 			}
 		}

@@ -5,8 +5,10 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/json"
+	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/serving"
@@ -88,6 +90,27 @@ func (p *Path) applyUpstreamPolicy(login *Login, forbidden string) {
 	p.Auth = &state.ForwardAuth{Service: p.Auth.Upstream, HTTPS: p.Auth.HTTPS, URI: p.Auth.URI, Headers: p.Auth.Headers}
 }
 
+// fillSecretHeaders puts the values of secrets into the headers. Until all are there, the path is unavailable, because a header may protect it.
+func (p *Path) fillSecretHeaders(system string, secret SecretReader) {
+	isComplete := true
+	fill := func(headers map[string]string) map[string]string {
+		filled := maps.Clone(headers)
+		for header, text := range headers {
+			values := map[string][]byte{}
+			for _, name := range state.SecretsIn(text) {
+				values[name] = secret(system, name)
+				isComplete = isComplete && values[name] != nil
+			}
+			filled[header] = state.FillSecrets(text, values)
+			isComplete = isComplete && !strings.ContainsAny(filled[header], "\r\n\x00")
+		}
+		return filled
+	}
+	if p.Headers, p.RequestHeaders = fill(p.Headers), fill(p.RequestHeaders); !isComplete {
+		p.Headers, p.RequestHeaders, p.Backends, p.Packages, p.Upstream = nil, nil, nil, nil, ""
+	}
+}
+
 // Backend is a service port that gets a weighted share of a path's requests.
 type Backend struct {
 	Target
@@ -126,6 +149,7 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 				if p.Files != nil && len(p.Backends) > 0 {
 					path.Backends, path.Packages = nil, packageVersions(s.ServiceInstances(sys.Name, p.Backends[0].Service), self)
 				}
+				path.fillSecretHeaders(sys.Name, secret)
 				site.Paths = append(site.Paths, path)
 			}
 			for _, host := range in.Hosts {

@@ -68,3 +68,22 @@ func TestHairpins(t *testing.T) {
 		}
 	}
 }
+
+func TestHeadersGetTheirSecrets(t *testing.T) {
+	t.Parallel()
+	c := running(t, shopWith(""))
+	c.Must(state.SetSecret{System: "default", Name: "token", Version: state.SecretVersion{Number: 1, Box: []byte("box")}})
+	c.Run(shopWith(`request_headers = { Authorization = "Bearer ${secret.token}" }`))
+	if len(state.UnsealedIngressSecrets(c.S)) == 0 {
+		t.Error("no node gets the secret")
+	}
+	for _, x := range []struct {
+		secret []byte
+		want   string // empty if the path must be unavailable
+	}{{[]byte("hush\n"), "Bearer hush"}, {nil, ""}, {[]byte("two\nlines"), ""}} {
+		path := routing.Sites(c.S, thisNode, func(_, _ string) []byte { return x.secret })[0].Paths[0]
+		if got := path.RequestHeaders["Authorization"]; got != x.want || (len(path.Backends) == 0) != (x.want == "") {
+			t.Errorf("with %q: %q, to %v", x.secret, got, path.Backends)
+		}
+	}
+}

@@ -197,7 +197,7 @@ var Blocks = byName(
 	}},
 	Block{Name: "resources", Any: Attribute{"ATTRIBUTE", "how much of this node attribute one instance needs", `"512MiB"`, "nothing"}},
 	Block{Name: "constraint", Attributes: []Attribute{
-		{"attribute", "an attribute that the node must have", `"zone"`, ""},
+		{"attribute", "an attribute that the node must have, or `\"node.role\"`, which is `\"manager\"` or `\"worker\"`", `"zone"`, ""},
 		{"operator", "how to compare the attribute with `value`: `=` `!=` `<` `<=` `>` `>=` `in` `contains` `is_set` `is_not_set`", `"!="`, "`=`, or `in` for a list"},
 		{"value", "the value, or list of values, with which the attribute is compared", `["a", "b"]`, ""},
 		{"expression", "instead of `attribute`, `operator` and `value`: a condition that the node must meet", `node.cores >= 4`, ""},

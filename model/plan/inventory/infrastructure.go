@@ -28,6 +28,7 @@ type Value struct {
 // NodeInfo has a node's name and attributes, and the settings of its database servers (containers).
 type NodeInfo struct {
 	ID, Name   string
+	Role       string
 	Attributes map[string]Value
 	Containers map[string]map[string]Value // the settings of each database server, by its name in the model
 }
@@ -45,7 +46,7 @@ func Infrastructure(s *state.State, m *config.Model) []NodeInfo {
 
 // NewNodeInfo merges the attributes that a node reports with those that a model declares for it.
 func NewNodeInfo(m *config.Model, n state.Node) NodeInfo {
-	info := NodeInfo{ID: n.ID, Name: n.Name, Attributes: make(map[string]Value, len(n.Attributes)), Containers: map[string]map[string]Value{}}
+	info := NodeInfo{ID: n.ID, Name: n.Name, Role: n.Role(), Attributes: make(map[string]Value, len(n.Attributes)), Containers: map[string]map[string]Value{}}
 	for k, v := range n.Attributes {
 		info.Attributes[k] = Value{v, FromNode}
 	}

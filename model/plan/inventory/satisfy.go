@@ -10,6 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // ConstraintViolation returns why a node does not satisfy a constraint; "" if it does. A node without the attribute satisfies none but
@@ -19,8 +20,11 @@ func ConstraintViolation(k *config.Constraint, n NodeInfo, budget *config.Budget
 		return checkConstraintExpression(k, n, budget)
 	}
 	v, has := n.Attributes[k.Attribute]
-	if k.Attribute == "name" { // use the node's real name, not an attribute of that name which the node announces
+	switch k.Attribute { // these come from the cluster, not from what the node announces
+	case "name":
 		v, has = Value{Text: n.Name}, true
+	case state.AttrRole:
+		v, has = Value{Text: n.Role}, true
 	}
 	if k.Operator == config.OpNotSet || !has && k.Operator == config.OpNotEqual {
 		if !has {
@@ -31,7 +35,7 @@ func ConstraintViolation(k *config.Constraint, n NodeInfo, budget *config.Budget
 	if !has {
 		return formatConstraintViolation(k, "the node has no "+k.Attribute)
 	}
-	ok, why := true, fmt.Sprintf("the node's %s is %q", k.Attribute, v.Text)
+	ok, why := true, fmt.Sprintf("the node's %s is %q", strings.TrimPrefix(k.Attribute, "node."), v.Text)
 	switch k.Operator {
 	case config.OpEqual, config.OpIn:
 		ok = slices.Contains(k.Values, v.Text)

@@ -140,6 +140,9 @@ func TestStateKeys(t *testing.T) {
 	leader = vaultOf("leader")
 	has, copies, other := vaultOf("has"), vaultOf("copies"), vaultOf("other")
 	const component = "shop/db/sqlite-database"
+	model := state.Source{Files: map[string][]byte{"services.hcl": []byte(`service "db" { type = "sqlite-database" }`)}} // which allows every worker
+	r.s.Systems = r.s.Systems.Set("shop", state.System{Name: "shop", Intent: 1})
+	r.s.Intents = r.s.Intents.Set(state.SystemKey("shop", 1), state.Intent{System: "shop", Source: model})
 	r.s.Custody = r.s.Custody.Set(component, state.Custody{Node: has.cfg.Identity.ID})
 	first, err := has.Key(t.Context(), component)
 	if err != nil || first == nil {
