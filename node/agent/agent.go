@@ -314,6 +314,7 @@ func (a *Agent) turn(ctx context.Context) time.Time {
 	a.own.cancelObsolete(s)
 	a.Locks.settle(ctx, s)
 	a.instances.updateLayersAndMounts(s)
+	a.instances.guardSites(s)
 	a.arrange(ctx, s)
 	known := a.known(s, busy)
 	if !changing {

@@ -55,6 +55,8 @@ type instances struct {
 	guarding sync.Mutex // held while the list of a package's readers is written; guards what follows
 	guards   map[string]guarded
 
+	guardedSystems state.Table[state.System] // what guardSites saw last; only the agent's turn uses it
+
 	layers    layerCleanup
 	hostPaths *hostpath.Creator
 

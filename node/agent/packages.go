@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
+	"github.com/isonomia-mesh/isonomia/activate/net/handoff"
 	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -59,6 +60,7 @@ func (i *instances) guardAllOf(r state.Instance) (err error) {
 type guarded struct {
 	specs    state.Table[state.InstanceSpec]
 	replicas state.Table[state.Replication]
+	systems  state.Table[state.System]
 	dir      directory
 }
 
@@ -85,7 +87,7 @@ func (i *instances) guard(tree string) error {
 	if os.Geteuid() != 0 { // all services are the agent's user
 		return os.Chmod(dir, 0o700)
 	}
-	if last, ok := i.guards[tree]; ok && last.specs == s.Specs && last.replicas == s.Replication && last.dir == lookAtDirectory(dir) {
+	if last, ok := i.guards[tree]; ok && last.specs == s.Specs && last.replicas == s.Replication && last.systems == s.Systems && last.dir == lookAtDirectory(dir) {
 		return nil
 	}
 	delete(i.guards, tree)
@@ -100,7 +102,11 @@ func (i *instances) guard(tree string) error {
 			image = true
 			continue
 		}
-		everybody = everybody || forMachine(r.Spec)
+		if r.Spec.Type == types.Package { // an ingress may serve it
+			groups = append(groups, handoff.UID)
+		}
+		// A site's ingress is gone before its package is, and that must not open the package.
+		everybody = everybody || forMachine(s, r.InstanceSpec) && (!r.Obsolete || isOpenToEverybody(dir))
 		if r.Spec.UID > 0 {
 			groups = append(groups, uint32(r.Spec.UID))
 		}
@@ -121,18 +127,26 @@ func (i *instances) guard(tree string) error {
 	if err := confine.Readers(dir, slices.Collect(maps.Values(users)), groups, everybody); err != nil {
 		return fmt.Errorf("restrict access to package %.12s to the services that use it: %w", tree, err)
 	}
-	i.guards[tree] = guarded{s.Specs, s.Replication, lookAtDirectory(dir)}
+	i.guards[tree] = guarded{s.Specs, s.Replication, s.Systems, lookAtDirectory(dir)}
 	return nil
 }
 
+func isOpenToEverybody(dir string) bool {
+	info, err := os.Stat(dir)
+	return err == nil && info.Mode().Perm()&0o001 != 0
+}
+
 // forMachine reports whether programs outside Isonomia read a service's package: users of an installed package, systemd, or the server of a
-// Dysnomia module. They run as other users.
-func forMachine(s state.Spec) bool {
-	switch s.Type {
-	case types.Package, types.SystemdUnit, types.Dysnomia:
+// Dysnomia module. They run as other users. A site is not for them, because it may be behind a password, and have files that are never served.
+func forMachine(s *state.State, r state.InstanceSpec) bool {
+	switch r.Spec.Type {
+	case types.Package:
+		isSite := slices.ContainsFunc(s.Systems.At(r.System).AllIngresses(), func(in state.Ingress) bool { return in.ServesFilesOf(r.Service) })
+		return types.PackageTargetDir.In(r.Spec.Settings) != "" || !isSite && !isOfCompose(s, r)
+	case types.SystemdUnit, types.Dysnomia:
 		return true
 	case types.Fileset:
-		return types.FilesetTargetDir.In(s.Settings) != ""
+		return types.FilesetTargetDir.In(r.Spec.Settings) != ""
 	}
 	return false
 }
@@ -145,6 +159,22 @@ func (i *instances) guardAll() {
 			if err := i.guard(e.Name()); err != nil {
 				i.cfg.Log.Warn("cannot set the access permissions of a package's files", "err", err)
 			}
+		}
+	}
+}
+
+// guardSites follows the ingresses, which can begin or cease to serve a package that is installed already.
+func (i *instances) guardSites(s *state.State) {
+	if i.guardedSystems == s.Systems {
+		return
+	}
+	i.guardedSystems = s.Systems
+	for r := range s.InstancesAndReplicasOn(i.cfg.Node) {
+		if r.Spec.Type != types.Package || r.Phase != state.Active || r.Spec.Package == "" {
+			continue
+		}
+		if err := i.guard(r.Spec.Package); err != nil {
+			i.cfg.Log.Warn("cannot set the access permissions of a package's files", "err", err)
 		}
 	}
 }
