@@ -10,7 +10,6 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/isonomia-mesh/isonomia/internal/startup"
 	"github.com/isonomia-mesh/isonomia/internal/text/suggest"
 	"github.com/isonomia-mesh/isonomia/model/config/language"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -117,59 +116,11 @@ func (t *translator) backupSettings(extension xIsonomiaMapping) xIsonomiaMapping
 	return t.parseNestedMapping(extension, "backups", blockAttributeNames("state")...)
 }
 
-var constraintPattern = startup.LazyRegexp(`^\s*([\w./-]+)\s*(==|!=|<=|>=|<|>|=)\s*(\S.*?)\s*$`)
-
-func (t *translator) writePlacementConstraints(s *service) {
-	for _, text := range s.Deploy.Placement.Constraints {
-		t.writePlacementConstraint(s.at.withKeys("deploy", "placement", "constraints", text), text)
-	}
-	at, given := s.placement.at, s.placement.values
-	for _, text := range asList(given["constraints"]) {
-		t.writePlacementConstraint(at.withKeys("constraints", fmt.Sprint(text)), fmt.Sprint(text))
-	}
-	if at := at.withKeys("nodes"); s.placement.has("nodes") {
-		t.writeBlock(at, "constraint", "", func() {
-			t.writeAttribute(at, "attribute", "name")
-			t.writeAttribute(at, "value", asList(given["nodes"]))
-		})
-	}
-	if at := at.withKeys("spread"); s.placement.has("spread") {
-		t.writeBlock(at, "constraint", "", func() { t.writeAttribute(at, "distinct_property", given["spread"]) })
-	}
-	if at := at.withKeys("apart_from"); s.placement.has("apart_from") {
-		var names []string
-		for _, name := range asList(given["apart_from"]) {
-			names = append(names, toValidModelName(fmt.Sprint(name)))
-		}
-		t.writeBlock(at, "anti_affinity", "", func() { t.writeAttribute(at, "services", names) })
-	}
-}
-
-// writePlacementConstraint translates one placement constraint. It also accepts Docker Swarm's attribute names, such as node.labels.NAME.
-func (t *translator) writePlacementConstraint(at keyPath, text string) {
-	found := constraintPattern().FindStringSubmatch(text)
-	if found == nil {
-		t.addError(at, `Write the constraint in the form "zone == a".`, "%q is not a valid constraint", text)
-		return
-	}
-	attribute := strings.NewReplacer("node.labels.", "", "engine.labels.", "", "node.platform.", "", "node.hostname", "name").Replace(found[1])
-	if strings.HasPrefix(attribute, "node.") {
-		t.addWarning(at, "Use node.hostname for the name of a node, or node.labels.NAME for one of its attributes.", "a constraint on %s has no effect here", attribute)
-		return
-	}
-	if attribute == state.AttrArch {
-		found[3] = normalizeArchitecture(found[3])
-	}
-	t.writeBlock(at, "constraint", "", func() {
-		t.writeAttribute(at, "attribute", attribute)
-		t.writeAttribute(at, "operator", strings.Replace(found[2], "==", "=", 1))
-		t.writeAttribute(at, "value", found[3])
-	})
-}
-
 func normalizeArchitecture(name string) string {
 	return cmp.Or(map[string]string{"x86_64": "amd64", "aarch64": "arm64"}[name], name)
 }
+
+const keyBelongsTo = "belongs_to"
 
 type ingressEntry struct {
 	xIsonomiaMapping
@@ -182,7 +133,7 @@ type ingressEntry struct {
 }
 
 func (t *translator) readIngressEntries(s *service) {
-	known := slices.DeleteFunc(append(blockAttributeNames("ingress"), "host", "path", "strip_prefix", "exact", keyTextPrefix, "dns"), func(key string) bool { return key == "service" || key == "weights" })
+	known := slices.DeleteFunc(append(blockAttributeNames("ingress"), "host", "path", "strip_prefix", "exact", keyTextPrefix, "dns"), func(key string) bool { return key == "service" || key == "weights" || key == keyBelongsTo })
 	targets := declaredPorts(s.ServiceConfig)
 	for _, item := range asList(s.extension.values["ingress"]) {
 		if host, ok := item.(string); ok {
@@ -209,11 +160,15 @@ func (t *translator) readIngressEntries(s *service) {
 
 // writeIngresses writes one ingress block per host, which combines the paths of all services.
 func (t *translator) writeIngresses() {
-	byHost := map[string][]ingressEntry{}
+	byHost, owners, filled := map[string][]ingressEntry{}, map[string][]string{}, t.headersWithVariables()
 	for _, s := range t.services {
 		for _, e := range s.ingressEntries {
 			e = t.renameHosts(e)
-			byHost[strings.ToLower(e.host)] = append(byHost[strings.ToLower(e.host)], e)
+			host := strings.ToLower(e.host)
+			byHost[host] = append(byHost[host], t.sealHeaders(s, e, filled))
+			if e.port == 0 && s.hasPlacementRules() { // the entry does not lead to s, so the model would not show whose it is
+				owners[host] = append(owners[host], s.name)
+			}
 		}
 	}
 	for _, host := range state.SortedKeys(byHost) {
@@ -225,6 +180,7 @@ func (t *translator) writeIngresses() {
 			for _, e := range byHost[host] {
 				t.writeIngressEntry(e, seen)
 			}
+			t.writeAttributeIfNonZero(byHost[host][0].at, keyBelongsTo, slices.Compact(owners[host]))
 		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -51,7 +52,22 @@ func (t *translator) addStaticFilesPackage(at keyPath, dir string) string {
 			break
 		}
 	}
-	return t.addStorageService(shown, &storageService{at: at, name: t.storageServiceName(filesPackagePrefix, dir), path: dir}).name
+	return t.addStorageService(shown, &storageService{at: at, name: t.sitePackageName(dir), path: dir, isSite: true}).name
+}
+
+// sitePackageName keeps a site apart from a mount of the same directory, whose package has another form.
+func (t *translator) sitePackageName(dir string) string {
+	shared, own := t.storageServiceName(filesPackagePrefix, dir), t.storageServiceName(sitePackagePrefix, dir)
+	isMounted := slices.ContainsFunc(t.services, func(s *service) bool {
+		return slices.ContainsFunc(t.mountsOf(s), func(m mount) bool { return m.ReadOnly && filepath.Clean(m.Source) == dir })
+	})
+	if t.isMissing(dir) { // the deployed package stays
+		isMounted = t.project.deployed.service(own).child("type").hasText("package")
+	}
+	if isMounted {
+		return own
+	}
+	return shared
 }
 
 // resolveForwardAuth converts a forward_auth address to the model's form. It also accepts http://SERVICE:PORT/PATH, as in Traefik's labels. An

@@ -113,6 +113,15 @@ func TestKeysPlace(t *testing.T) {
 		"deploy: {replicas: 3, placement: {max_replicas_per_node: 1}}":                                                              "web@n1 web@n2 web@n3",
 		"deploy: {replicas: 2, placement: {constraints: [node.hostname==n2]}}":                                                      "web@n2 web@n2",
 		"deploy: {resources: {limits: {cpus: '3'}, reservations: {cpus: '2.5'}}}":                                                   "web@n3",
+		fmt.Sprintf(everywhere, "node.role == manager"):                                                                             "web@n1 web@n2 web@n3",
+		fmt.Sprintf(everywhere, "node.role == worker"):                                                                              "refused",
+		fmt.Sprintf(everywhere, "node.role != wroker"):                                                                              "refused",
+		fmt.Sprintf(everywhere, "node.id != 2ivku8v2gvtg4"):                                                                         "refused",
+		fmt.Sprintf(everywhere, "Node.Hostname != N2"):                                                                              "web@n1 web@n3",
+		fmt.Sprintf(everywhere, `node.hostname != "n2"`):                                                                            "refused",
+		"deploy: {replicas: 2, placement: {preferences: [{spread: node.labels.zone}]}}":                                             "refused",
+		"deploy: {placement: {constraints: [node.hostname == n2], preferences: [{spread: node.labels.zone}]}}":                      "web@n2",
+		"deploy: {replicas: 4, placement: {max_replicas_per_node: 1}}\n    x-isonomia: {placement: {instances: 2}}":                 "refused",
 		fmt.Sprintf(everywhere, "node.hostname != n2"):                                                                              "web@n1 web@n3",
 		fmt.Sprintf(everywhere, "node.labels.zone == a, node.platform.os == linux"):                                                 "web@n1 web@n2",
 		fmt.Sprintf(everywhere, "node.labels.gpu != true, engine.labels.zone != a"):                                                 "web@n3",
@@ -145,6 +154,38 @@ func TestSecondCopyByDefault(t *testing.T) {
 			if got := m.Config.Service(name).State; got.SecondCopy != k.want || got.Freeze != k.want {
 				t.Errorf("%+v: %s has %+v", k, name, got)
 			}
+		}
+	}
+}
+
+func TestWorkerGetsNothingOfAServiceThatMayNotRunOnIt(t *testing.T) {
+	t.Parallel()
+	const project = web + `    volumes: [data:/data, /srv/shop:/files]
+    deploy: {placement: {constraints: [%s]}}
+    x-isonomia: {copies: 2, ingress: [{host: a.test, port: 80}, {host: b.test, files: ./site}, {host: c.test, redirect: "https://a.test"}]}
+volumes: {data: }`
+	for constraint, want := range map[string]bool{"node.role == manager": false, "node.hostname != n2": true} {
+		c := newSite(t)
+		for _, n := range []string{"n1", "n2", "n3"} {
+			c.announce(n, map[string]string{state.AttrAllows: "/srv"})
+		}
+		worker := c.S.Nodes.At("id-n3")
+		worker.Server = false
+		c.S.Nodes = c.S.Nodes.Set(worker.ID, worker)
+		if _, err := c.commit("default", load(t, fmt.Sprintf(project, constraint), files{"site/index.html": ""}).Translate(nil), plan.DeployOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		gets := map[string]bool{"the site's files": strings.Contains(c.Where(), "files-site@n3")}
+		for _, in := range c.S.Systems.At("default").Ingresses() {
+			gets[in.Name()] = worker.Serves("default", in)
+		}
+		for r := range c.S.SystemRefs("default") {
+			if r.Managed {
+				gets[r.Service] = plan.TrustIn(config.ParseKnown, c.S).Allows(worker.ID, r.CustodyKey(), plan.HoldCopy)
+			}
+		}
+		if len(gets) != 6 || slices.Contains(slices.Collect(maps.Values(gets)), !want) {
+			t.Errorf("with %s, the worker gets %v", constraint, gets)
 		}
 	}
 }

@@ -198,6 +198,8 @@ func (t *translator) writeProjectFiles(s *storageService) {
 		if hasFiles || !s.isVolume || isFile(s.path) {
 			t.writePackage(s)
 		}
+	case s.isSite: // the proxy needs the files themselves, and would serve a listing's data, which has all of them
+		t.writePackage(s)
 	case !s.isVolume:
 		t.writePackage(s)
 		t.listProjectFiles(s)

@@ -72,7 +72,7 @@ func blocksOf(tree *element, m *config.Model, isDeployed bool) (out modelBlocks)
 	}
 	written := tree.all("ingress")
 	for i, in := range slices.SortedFunc(slices.Values(m.Ingresses), func(a, b config.Ingress) int { return a.Range.Start.Byte - b.Range.Start.Byte }) {
-		b := &modelBlock{tree: written[i], name: in.Name(), isDeployed: isDeployed}
+		b := &modelBlock{tree: written[i], name: in.Name(), isDeployed: isDeployed, needs: slices.Clone(in.BelongsTo)}
 		for _, backend := range in.Backends() {
 			b.needs = append(b.needs, backend.Service)
 		}

@@ -141,6 +141,9 @@ func (t *translator) writeReplicaSettings(s *service) {
 			t.addError(at, "Set instances to a number of nodes among which the replicas can be divided equally.", "the instances setting does not fit %d replicas: every node must run the same number of replicas", total)
 			return
 		}
+		if most > 0 && total/nodes > most {
+			t.refusePlacement(at, fmt.Sprintf("Write instances: %d, or remove one of the two keys.", query.NodesForContainers(total, most)), "the instances setting puts more replicas on a node than max_replicas_per_node allows")
+		}
 	}
 	if s.hasReplicas = max(nodes, total) > 1; nodes > 1 || most > 0 { // even instances = 1 tells plan.ScalingContainers that there is a limit
 		t.writeAttribute(at, "instances", nodes)

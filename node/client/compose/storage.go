@@ -21,6 +21,7 @@ const (
 	directoryVolumePrefix = "dir-"
 	fileVolumePrefix      = "file-"
 	filesPackagePrefix    = "files-"
+	sitePackagePrefix     = "site-" // for a site whose directory is also mounted
 )
 
 // storageService is a service of the model that runs nothing and only holds files: its type is volume or package.
@@ -29,6 +30,7 @@ type storageService struct {
 	name          string
 	path          string // the local path of its files; empty for a named volume
 	isVolume      bool
+	isSite        bool               // an ingress serves the package
 	isForPostgres bool               // the volume holds the data of a replicated PostgreSQL server
 	policy        []xIsonomiaMapping // the x-isonomia settings of the volume, followed by those of the services that mount it
 	data          Data

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/isonomia-mesh/isonomia/internal/startup"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -147,6 +148,30 @@ var (
 	}
 )
 
+var traefikHeaderLabelPattern = startup.LazyRegexp(`^traefik\.http\.middlewares\.[^.]+\.headers\.(.+)$`)
+
+// headerOfTraefikLabel returns the header that gets the value of a label, or the zero value.
+func headerOfTraefikLabel(key string) ingressHeader {
+	if found := traefikHeaderLabelPattern().FindStringSubmatch(strings.ToLower(strings.TrimSpace(key))); found != nil {
+		return headerOfOption(found[1])
+	}
+	return ingressHeader{}
+}
+
+// headerOfOption returns the header that gets the value of an option of the headers middleware, or the zero value.
+func headerOfOption(option string) ingressHeader {
+	if name, ok := strings.CutPrefix(option, "customrequestheaders."); ok {
+		return ingressHeader{keyRequestHeaders, name}
+	}
+	if name, ok := strings.CutPrefix(option, "customresponseheaders."); ok {
+		return ingressHeader{keyHeaders, name}
+	}
+	if name := valueHeaders[option]; name != "" {
+		return ingressHeader{keyHeaders, name}
+	}
+	return ingressHeader{}
+}
+
 func (r *traefikRouter) readHeaders(o traefikOptions) (understood bool) {
 	known := []string{"customrequestheaders.", "customresponseheaders.", "stsseconds", "stsincludesubdomains", "stspreload", "forcestsheader", "sslredirect", "sslproxyheaders.",
 		"ssltemporaryredirect", "sslhost", "sslforcehost", "hostsproxyheaders", "addvaryheader", keyAllowedOrigins}
@@ -164,10 +189,8 @@ func (r *traefikRouter) readHeaders(o traefikOptions) (understood bool) {
 		r.setHeader(keyHeaders, "strict-transport-security", value)
 	}
 	for option, value := range o {
-		if name, ok := strings.CutPrefix(option, "customrequestheaders."); ok {
-			r.setHeader(keyRequestHeaders, name, value)
-		} else if name, ok := strings.CutPrefix(option, "customresponseheaders."); ok {
-			r.setHeader(keyHeaders, name, value)
+		if header := headerOfOption(option); header.name != "" && valueHeaders[option] == "" { // a custom header wins over the options above
+			r.setHeader(header.setting, header.name, value)
 		}
 	}
 	r.redirects = r.redirects || o.isTrue("sslredirect")

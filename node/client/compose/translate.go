@@ -160,6 +160,7 @@ func (t *translator) writeProject(images map[string]image.Config) {
 		t.writeStorageService(t.stores[name])
 	}
 	t.writeIngresses()
+	t.refuseVariablesInClearText()
 	t.forgetUnusedSecrets()
 	if t.project.copy != nil {
 		t.checkCheckoutOfCopy()
