@@ -155,9 +155,21 @@ func (s *modelUpload) uploadPackage(ctx context.Context, svc *config.Service, pk
 		return "", err
 	}
 	defer files.Close()
-	scan := upload.Scan(files, s.model.ignored[path].Skips)
-	s.sent[key], err = s.uploadMissingObjects(ctx, svc, scan)
+	skips, err := s.filesToSkip(svc, path)
+	if err != nil {
+		return "", packageError(svc, err)
+	}
+	s.sent[key], err = s.uploadMissingObjects(ctx, svc, upload.Scan(files, skips))
 	return s.sent[key], err
+}
+
+// filesToSkip returns what a package's directory has, but the package does not. The site of a Compose project follows the rules of its mounts.
+func (s *modelUpload) filesToSkip(svc *config.Service, path string) (func(rel string, isDir bool) bool, error) {
+	if project := s.model.Compose; project != nil && project.Site(svc.Name) != nil {
+		files, err := project.Site(svc.Name).Source()
+		return files.Skip, err
+	}
+	return s.model.ignored[path].Skips, nil
 }
 
 // openPackage returns a package's files. It downloads the package if it is a URL, and unpacks it if it is an archive.

@@ -55,6 +55,9 @@ func (t *translator) addStaticFilesPackage(at keyPath, dir string) string {
 	return t.addStorageService(shown, &storageService{at: at, name: t.sitePackageName(dir), path: dir, isSite: true}).name
 }
 
+// Site returns the directory that an ingress serves from a package, or nil.
+func (m *Model) Site(service string) *ProjectFiles { return m.sites[service] }
+
 // sitePackageName keeps a site apart from a mount of the same directory, whose package has another form.
 func (t *translator) sitePackageName(dir string) string {
 	shared, own := t.storageServiceName(filesPackagePrefix, dir), t.storageServiceName(sitePackagePrefix, dir)

@@ -40,7 +40,7 @@ func TestSiteIsNotPackedLikeAMount(t *testing.T) {
 		m := load(t, yaml, files{"public/index.html": ""}).Translate(nil)
 		has(t, m)
 		served := m.Config.Ingresses[0].Backends()[0].Service
-		if len(m.Mounts()) != mounts || m.mounted[served] != nil {
+		if len(m.Mounts()) != mounts || m.mounted[served] != nil || m.Site(served) == nil {
 			t.Errorf("%s is served, and the mounts are %v", served, m.Mounts())
 		}
 		sameWithoutCheckout(t, m)

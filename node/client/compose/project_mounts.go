@@ -200,6 +200,9 @@ func (t *translator) writeProjectFiles(s *storageService) {
 		}
 	case s.isSite: // the proxy needs the files themselves, and would serve a listing's data, which has all of them
 		t.writePackage(s)
+		t.listProjectFiles(s)
+		t.sites[s.name] = t.mounted[s.name]
+		delete(t.mounted, s.name)
 	case !s.isVolume:
 		t.writePackage(s)
 		t.listProjectFiles(s)

@@ -60,6 +60,7 @@ type Model struct {
 	isParsed   bool // the whole project's model was parsed without errors
 
 	mounted map[string]*ProjectFiles // the project's mounted files and directories, by the name of their volume or package
+	sites   map[string]*ProjectFiles // the directories that ingresses serve, by the name of their package
 
 	// The remaining fields record the translation's inputs, which the method Stored returns for storing in the cluster.
 	paths       map[string]recordedPath
@@ -105,7 +106,7 @@ func (p *Project) Translate(images map[string]image.Config) *Model {
 
 func (p *Project) translate(images map[string]image.Config, labelsError string) *Model {
 	m := &Model{project: p, tree: &element{}, Secrets: map[string]string{}, Data: map[string]Data{}, KeepImages: map[string]time.Duration{},
-		Builds: map[string]*Build{}, Outside: map[string]string{}, mounted: map[string]*ProjectFiles{},
+		Builds: map[string]*Build{}, Outside: map[string]string{}, mounted: map[string]*ProjectFiles{}, sites: map[string]*ProjectFiles{},
 		KeptPackages: map[string]map[string]string{}, paths: map[string]recordedPath{}, builtTags: map[string]string{}, secretNames: map[password]string{}}
 	t := &translator{Model: m, open: m.tree, diagnosticReport: diagnosticReport{docs: p.docs, diagnostics: slices.Clone(p.diagnostics)}, variables: p.variables,
 		byName: map[string]*service{}, stores: map[string]*storageService{}, nameOwners: map[string]string{}, labelsError: labelsError, knowsImages: images != nil}
