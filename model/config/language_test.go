@@ -111,6 +111,7 @@ var frames = map[string]string{
 	"dns":                     published + "ingress \"shop.example.org\" {\n service = \"api\"\n dns {\n%s\n" + providerLines + "}\n}",
 	"volume":                  "service \"uploads\" { type = \"volume\" }\nservice \"x\" {\n type = \"image\"\n image = \"x\"\n volume \"v\" {\n%s\n<path: path = \"/v\">\n<-subpath: from = \"uploads\">\n}\n}",
 	"mount":                   "service \"x\" {\n type = \"image\"\n image = \"x\"\n<-writable: isolation = \"container\">\n mount \"/x\" {\n%s\n<-mode|writable: content = \"x\">\n<-listed: source = package.python>\n}\n}",
+	"previews":                "previews {\n%s\n}",
 	"locals":                  "locals {\n%s\n}",
 	"node":                    "node \"n1\" {\n%s\n}",
 	"container":               "node \"n1\" {\n container \"postgresql-database\" {\n%s\n}\n}",

@@ -248,6 +248,7 @@ var namesNothingOutside = map[string]string{
 	"node":         "properties",
 	"container":    "TYPE",
 	"ids":          "RESOURCE last last_on",
+	"previews":     "generate domain outgoing",
 	"distribution": "strategy resource sticky moves minimize move_cost cost",
 	"setting":      "locale postgresqlPassword postgresqlCollations postgresqlTLS mysqlPassword mysqlPort gitDefaultBranch deadline redisPassword",
 }
