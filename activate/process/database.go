@@ -111,7 +111,7 @@ func readFileHead(dir, name string) string {
 
 // SessionWith returns a session for querying the database of the instance whose main process is pid.
 func SessionWith(in activate.Instance, server database.Server, pid int) database.Session {
-	s := database.Session{Server: server, Ports: slices.Collect(maps.Values(in.Spec.Launch.OwnPorts()))}
+	s := database.Session{Server: server, Root: fmt.Sprintf("/proc/%d/root", pid), Ports: slices.Collect(maps.Values(in.Spec.Launch.OwnPorts()))}
 	if usesNetworkGateway(in) { // only for a container with its own network, because the host network also has the ports of other programs
 		s.Ports = reachableTCPPorts(pid)
 	}

@@ -314,6 +314,8 @@ func moduleAs[Ability any](all modules, typ string) (able Ability, ok bool) {
 	return able, ok
 }
 
-func rewriteSQLiteDatabases(ctx context.Context, dir, scratch string) error {
-	return sqlite.RewriteAll(ctx, dir, scratch)
+func findSQLiteDatabases(dir string) ([]string, error) { return sqlite.FindAll(dir) }
+
+func rewriteSQLiteDatabases(ctx context.Context, dir string, names []string, scratch string) error {
+	return sqlite.RewriteAll(ctx, dir, names, scratch)
 }

@@ -70,7 +70,7 @@ func newDrillAgent(n inside.Node) inside.Agent {
 		Replica: fixedReplica{state: n.State}, Log: slog.New(slog.DiscardHandler), Emit: func(api.Event) {}})
 	i := a.instances
 	return inside.Agent{
-		Instance: i.of, Logins: i.loginsTo, Target: i.target, LastOutput: i.lastWords, RewriteSQLite: rewriteSQLiteDatabases,
+		Instance: i.of, Logins: i.loginsTo, Target: i.target, LastOutput: i.lastWords, FindSQLite: findSQLiteDatabases, RewriteSQLite: rewriteSQLiteDatabases,
 		Module: func(typ string) activate.Module { return i.modules.of(typ).Module },
 		Shell:  func(r state.Instance) (runner.Command, error) { return Shell(a, r, true) },
 		Dirs:   func(system, id string) (string, string) { return i.dir.state(system, id), i.dir.run(id) },

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // This file copies the contents of a temporary server into another one, which keeps its own logins. The servers never run at the same time, so what
@@ -39,6 +41,11 @@ type copier interface {
 	mainDatabase(context.Context, Session) string
 	dump(ctx context.Context, s Session, login Command, databases []string, to Exchange) error
 	load(ctx context.Context, s Session, login Command, databases []string, from Exchange) error
+	// listPlaces returns the data directory first. The other paths may be relative to it.
+	listPlaces(context.Context, Session, Command) ([]Place, error)
+	saveLogins(ctx context.Context, s Session, login Command, to Exchange) error
+	// setLogins may end the login.
+	setLogins(ctx context.Context, s Session, login Command, dataDir string, from Exchange) error
 }
 
 func (s Session) beginCopy(ctx context.Context) (copier, Command, error) {
@@ -67,7 +74,7 @@ func (s Session) Dump(ctx context.Context, to Exchange) error {
 	return c.dump(ctx, s, login, databases, to)
 }
 
-// Load loads the result of Dump into a new temporary server.
+// Load loads the result of Dump into a new temporary server. Call Finish afterwards.
 func (s Session) Load(ctx context.Context, from Exchange) error {
 	c, login, err := s.beginCopy(ctx)
 	if err != nil {
@@ -82,6 +89,44 @@ func (s Session) Load(ctx context.Context, from Exchange) error {
 		return err
 	}
 	return c.load(ctx, s, login, databases, from)
+}
+
+// Finish removes from a server's data the login that AdmitAdministrator has added.
+func (s Session) Finish(ctx context.Context) error {
+	if s.Engine != state.EngineMySQL {
+		return nil
+	}
+	_, login, err := s.beginCopy(ctx)
+	if err == nil {
+		_, err = s.runScript(ctx, unloggedSQL+dropAdministratorSQL, login, "mariadb", "mysql")
+	}
+	return err
+}
+
+// SaveLogins writes the server's logins into an Exchange, with the hashes of their passwords.
+func (s Session) SaveLogins(ctx context.Context, to Exchange) error {
+	c, login, err := s.beginCopy(ctx)
+	if err != nil {
+		return err
+	}
+	return c.saveLogins(ctx, s, login, to)
+}
+
+// SetLogins gives a temporary server the result of SaveLogins in place of all its passwords, and deletes the logs that may have those.
+// The server may then refuse this Session.
+func (s Session) SetLogins(ctx context.Context, from Exchange) error {
+	c, login, err := s.beginCopy(ctx)
+	if err != nil {
+		return err
+	}
+	places, err := s.places(ctx, c, login)
+	if err == nil {
+		err = c.setLogins(ctx, s, login, places[0].Dir, from)
+	}
+	if err != nil {
+		return err
+	}
+	return s.removeLogs(places)
 }
 
 // ErrOtherDatabase means that the copy's variables name a database which the source lacks, so that its application would find no data.

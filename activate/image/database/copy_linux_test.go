@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"os"
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -50,11 +52,15 @@ func startMySQL(t *testing.T) Session {
 	if out, err := exec.CommandContext(t.Context(), creator, append(options, create...)...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	options = append(options, "--socket="+dir+"/s", "--skip-networking", "--loose-mysqlx=OFF")
+	s := Session{Engine: state.EngineMySQL, args: []string{server}, Console: onThisMachine, Root: "/", AdminPassword: "hush"}
+	for _, script := range s.AdmitAdministrator(s.AdminPassword).Files {
+		testkit.Check(t, os.WriteFile(dir+"/init.sql", []byte(script), 0o600))
+	}
+	options = append(options, "--socket="+dir+"/s", "--skip-networking", "--loose-mysqlx=OFF", "--init-file="+dir+"/init.sql", "--log-bin="+dir+"/changes")
 	cmd := exec.CommandContext(t.Context(), server, options...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	t.Cleanup(statetest.Serve(t, cmd))
-	s := Session{Engine: state.EngineMySQL, args: options, Console: onThisMachine}
+	s.args = options
 	statetest.Await(t, "the server", func() error { _, _, err := s.beginCopy(t.Context()); return err })
 	return s
 }
@@ -68,7 +74,7 @@ func TestCopyOfMySQLIsExact(t *testing.T) {
 		testkit.Check(t, err)
 		return res.Stdout
 	}
-	run(`CREATE DATABASE shop; USE shop; SET sql_mode = '';
+	run(`CREATE DATABASE shop; USE shop; SET sql_mode = ''; SET GLOBAL log_bin_trust_function_creators = 1;
 CREATE TABLE ~a~~ b~ (~k;~~~ FLOAT PRIMARY KEY, x FLOAT UNSIGNED NOT NULL DEFAULT 1 COMMENT 'kept', fixed FLOAT(9,2), hidden FLOAT INVISIBLE, twice FLOAT AS (x * 2), day DATE, b BLOB);
 INSERT INTO ~a~~ b~ (~k;~~~, x, fixed, hidden, day, b) VALUES (16777215, 52.520008, 123456.78, 1e-38, '0000-00-00', x'00ff'), (16777214, 0.1, NULL, -3.4028234e38, NULL, NULL);
 CREATE TABLE places (id INT AUTO_INCREMENT PRIMARY KEY, x FLOAT) /*M! WITH SYSTEM VERSIONING */;
@@ -87,5 +93,31 @@ SELECT trigger_name FROM information_schema.triggers WHERE trigger_schema = 'sho
 	testkit.Check(t, s.Load(t.Context(), exchange))
 	if after := run(describe); after != before || !strings.Contains(after, "16777215") {
 		t.Errorf("the source has\n%s\nand the copy\n%s", before, after)
+	}
+}
+
+func TestMySQLKeepsItsLogins(t *testing.T) {
+	t.Parallel()
+	s, exchange := startMySQL(t), Exchange(t.TempDir())
+	run := func(user, password, sql string) error {
+		_, err := mySQL{}.query(t.Context(), s, mySQL{}.clientCommand(s, user, password), sql)
+		return err
+	}
+	testkit.Check(t, run("root", "", "CREATE DATABASE shop; CREATE USER app@localhost IDENTIFIED BY 'own', gone@localhost IDENTIFIED BY 'own'; GRANT ALL ON shop.* TO gone@localhost"))
+	testkit.Check(t, s.SaveLogins(t.Context(), exchange))
+	testkit.Check(t, run("root", "", `DROP USER gone@localhost; CREATE USER other@localhost IDENTIFIED BY 'foreign';
+ALTER USER app@localhost IDENTIFIED BY 'foreign', root@localhost IDENTIFIED BY 'foreign'`))
+	places, err := s.Places(t.Context())
+	if err != nil || !slices.ContainsFunc(places, func(p Place) bool {
+		return p.Dir == filepath.Dir(places[0].Dir) && p.Has("changes.000001") && !p.Has("data")
+	}) {
+		t.Errorf("the binary log is not among %v: %v", places, err)
+	}
+	testkit.Check(t, s.SetLogins(t.Context(), exchange))
+	testkit.Check(t, errors.Join(run("root", "", "DO 1"), run("app", "own", "DO 1"), run("gone", "own", "USE shop")))
+	for user, password := range map[string]string{"root": "foreign", "app": "foreign", "other": "foreign", administratorName: passingAnyPolicy(s.AdminPassword)} {
+		if run(user, password, "DO 1") == nil {
+			t.Errorf("%s can still log in", user)
+		}
 	}
 }

@@ -3,24 +3,74 @@ package database
 import (
 	"context"
 	"encoding/hex"
+	"fmt"
 	"os"
+	"path"
 	"slices"
 	"strings"
 )
 
-// logInToCopy falls back on the application's user, because the entry point may have generated a random password for root.
+// logInToCopy takes only a login that sees everything. It tries root too, because the image may not have passed on the options of AdmitAdministrator.
 func (m mySQL) logInToCopy(ctx context.Context, s Session) (Command, error) {
-	root := m.rootClientCommand(ctx, s)
-	_, asRoot := m.query(ctx, s, root, "SELECT 1")
-	if asRoot == nil {
-		return root, nil
+	login := m.clientCommand(s, administratorName, passingAnyPolicy(s.AdminPassword))
+	if m.checkLogin(ctx, s, login, administratorName) == nil {
+		return login, nil
 	}
-	user := s.lookupEnvOrFile(ctx, "MARIADB_USER", "MYSQL_USER")
-	login := m.clientCommand(s, user, s.lookupEnvOrFile(ctx, "MARIADB_PASSWORD", "MYSQL_PASSWORD"))
-	if _, err := m.query(ctx, s, login, "SELECT 1"); user == "" || err != nil {
-		return Command{}, s.loginError(asRoot)
+	login = m.rootClientCommand(ctx, s)
+	if err := m.checkLogin(ctx, s, login, "root"); err != nil {
+		return Command{}, s.loginError(fmt.Errorf("the server is not started by a command that takes --init-file, and the root password of its variables does not work: %w", err))
 	}
 	return login, nil
+}
+
+// checkLogin compares the names, because a server may let an unknown user in as its anonymous one.
+func (m mySQL) checkLogin(ctx context.Context, s Session, login Command, user string) error {
+	res, err := m.query(ctx, s, login, "SELECT CURRENT_USER()")
+	if err == nil && !strings.HasPrefix(res.Stdout, user+"@") {
+		return fmt.Errorf("the server takes %s for %.80q", user, strings.TrimSpace(res.Stdout))
+	}
+	return err
+}
+
+// mySQLPlaceVariables name a directory of NeededFiles, or the beginning of the names of other files.
+var mySQLPlaceVariables = map[string]PlaceKind{
+	"innodb_data_home_dir": NeededFiles, "innodb_log_group_home_dir": NeededFiles, "innodb_undo_directory": NeededFiles, "innodb_doublewrite_dir": NeededFiles,
+	"aria_log_dir_path": NeededFiles, "rocksdb_datadir": NeededFiles, "rocksdb_wal_dir": NeededFiles,
+	"log_bin_basename": BinaryLogs, "log_bin_index": BinaryLogs, "relay_log_basename": BinaryLogs, "relay_log_index": BinaryLogs,
+	"log_error": Logs, "general_log_file": Logs, "slow_query_log_file": Logs, "server_audit_file_path": Logs, "audit_log_file": Logs,
+}
+
+// listTablespacesSQL has a statement for each family of versions. The others fail, or print nothing.
+const listTablespacesSQL = `SELECT file_name FROM information_schema.files;
+SELECT filename FROM information_schema.innodb_sys_tablespaces;
+SELECT path FROM information_schema.innodb_sys_datafiles;
+`
+
+func (m mySQL) listPlaces(ctx context.Context, s Session, login Command) ([]Place, error) {
+	variables, err := m.query(ctx, s, login.withArgs("--raw"), "SHOW GLOBAL VARIABLES")
+	if err != nil {
+		return nil, err
+	}
+	places := []Place{{Kind: DataDirectory}}
+	for line := range strings.SplitSeq(variables.Stdout, "\n") {
+		name, value, _ := strings.Cut(line, "\t")
+		switch kind, isPlace := mySQLPlaceVariables[name]; {
+		case name == "datadir":
+			places[0].Dir = value
+		case !isPlace || value == "":
+		case kind == NeededFiles:
+			places = append(places, Place{Kind: kind, Dir: value})
+		default:
+			places = append(places, filesBeginning(kind, value))
+		}
+	}
+	files, _ := s.runScript(ctx, listTablespacesSQL, login.withArgs("--raw", "--force"), "mariadb", "mysql")
+	for file := range strings.Lines(files.Stdout) {
+		if p := (Place{Kind: NeededFiles, Dir: path.Dir(file)}); !slices.Contains(places, p) {
+			places = append(places, p)
+		}
+	}
+	return places, nil
 }
 
 func (m mySQL) listDatabases(ctx context.Context, s Session, login Command) (names []string, err error) {
@@ -38,13 +88,18 @@ func (mySQL) mainDatabase(ctx context.Context, s Session) string {
 
 // describeAccountsSQL prints the statements that give another server the accounts and privileges of this one. New accounts are locked and have no
 // password, but views and triggers still run as them.
-const describeAccountsSQL = `SELECT DISTINCT CONCAT('CREATE USER IF NOT EXISTS ', grantee, ' ACCOUNT LOCK;') FROM information_schema.user_privileges;
+const describeAccountsSQL = `SELECT DISTINCT CONCAT('CREATE USER IF NOT EXISTS ', grantee, ' ACCOUNT LOCK;') FROM information_schema.user_privileges
+  WHERE grantee NOT LIKE '_` + administratorName + `_@%';
 SELECT CONCAT('GRANT ', what, ' TO ', grantee, IF(is_grantable = 'YES', ' WITH GRANT OPTION;', ';')) FROM (
   SELECT grantee, is_grantable, CONCAT(privilege_type, ' ON *.*') AS what FROM information_schema.user_privileges
   UNION SELECT grantee, is_grantable, CONCAT(privilege_type, ' ON ~', table_schema, '~.*') FROM information_schema.schema_privileges
   UNION SELECT grantee, is_grantable, CONCAT(privilege_type, ' ON ~', table_schema, '~.~', table_name, '~') FROM information_schema.table_privileges
   UNION SELECT grantee, is_grantable, CONCAT(privilege_type, ' (~', column_name, '~) ON ~', table_schema, '~.~', table_name, '~') FROM information_schema.column_privileges
-) AS privileges`
+) AS privileges WHERE grantee NOT LIKE '_` + administratorName + `_@%'`
+
+func (mySQL) saveAccounts(ctx context.Context, s Session, login Command, to Exchange) error {
+	return s.runInto(ctx, to.path(rolesFile), login.withArgs("--raw", "--execute="+withBackticks(describeAccountsSQL)), "mariadb", "mysql")
+}
 
 // widenFloatsSQL prints the statements that turn FLOAT columns into DOUBLE, since the server prints a FLOAT with only six digits. A copy keeps no history
 // of a system-versioned table, so that may be altered too.
@@ -61,7 +116,7 @@ func (m mySQL) dump(ctx context.Context, s Session, login Command, databases []s
 	if len(databases) == 0 {
 		return nil
 	}
-	if err := s.runInto(ctx, to.path(rolesFile), login.withArgs("--raw", "--execute="+withBackticks(describeAccountsSQL)), "mariadb", "mysql"); err != nil {
+	if err := m.saveAccounts(ctx, s, login, to); err != nil {
 		return err
 	}
 	dumpInto := func(file string, options ...string) error {
@@ -88,12 +143,12 @@ func (m mySQL) load(ctx context.Context, s Session, login Command, databases []s
 	if len(databases) == 0 {
 		return nil
 	}
-	_, _ = m.query(ctx, s, login, "SET GLOBAL max_allowed_packet=1073741824, GLOBAL innodb_flush_log_at_trx_commit=0") // only root may, and the load works without
+	_, _ = m.query(ctx, s, login, "SET GLOBAL max_allowed_packet=1073741824, GLOBAL innodb_flush_log_at_trx_commit=0") // the load works without
 	accounts, err := os.ReadFile(from.path(rolesFile))
 	if err != nil {
 		return err
 	}
-	// The dump's views need their accounts, and the privileges on tables need the dump. Only root may give either, and others load their own data without.
+	// The dump's views need their accounts, and the privileges on tables need the dump.
 	giveAccounts := func() { _, _ = s.runScript(ctx, string(accounts), login.withArgs("--force"), "mariadb", "mysql") }
 	giveAccounts()
 	defer giveAccounts()

@@ -3,10 +3,12 @@ package database
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"os"
+	"path"
 	"slices"
 	"strings"
+
+	"github.com/isonomia-mesh/isonomia/internal/startup"
 )
 
 const (
@@ -17,7 +19,7 @@ SELECT format('DROP USER MAPPING FOR %s SERVER %I', CASE WHEN umuser = 0 THEN 'P
 `
 	// dropSlotsSQL drops the slots, for which a server without clients would keep WAL for ever.
 	dropSlotsSQL    = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE database IS NULL OR database = current_database();\n"
-	endArchivingSQL = "ALTER SYSTEM RESET archive_command;\n"
+	endArchivingSQL = "ALTER SYSTEM RESET archive_command;\nALTER SYSTEM RESET primary_conninfo;\n"
 	// quickSQL is safe because the files are read only after a clean shutdown. Little WAL keeps them small.
 	quickSQL = `ALTER SYSTEM SET fsync = off; ALTER SYSTEM SET full_page_writes = off; ALTER SYSTEM SET min_wal_size = '32MB'; ALTER SYSTEM SET wal_recycle = off;
 ALTER SYSTEM SET wal_init_zero = off; SELECT pg_reload_conf();
@@ -25,28 +27,62 @@ ALTER SYSTEM SET wal_init_zero = off; SELECT pg_reload_conf();
 	safeSQL = `CHECKPOINT; ALTER SYSTEM RESET fsync; ALTER SYSTEM RESET full_page_writes; ALTER SYSTEM RESET min_wal_size; ALTER SYSTEM RESET wal_recycle;
 ALTER SYSTEM RESET wal_init_zero;
 `
-	// describeLoginsSQL prints the statements that give another server the logins of this one.
-	describeLoginsSQL = `SELECT format('SELECT %L WHERE to_regrole(%L) IS NULL \gexec', format('CREATE ROLE %I', rolname), quote_ident(rolname)) || E'\n' ||
-  format('ALTER ROLE %I LOGIN %s PASSWORD %L;', rolname, CASE WHEN rolsuper THEN 'SUPERUSER' END, rolpassword) FROM pg_authid WHERE rolcanlogin;
+	// pauseExtensionsSQL keeps the jobs of pg_cron and TimescaleDB from half-loaded tables. TimescaleDB also cannot load its catalogue without it.
+	pauseExtensionsSQL  = "ALTER ROLE ALL SET timescaledb.restoring = on;\nALTER SYSTEM SET cron.launch_active_jobs = off;\n"
+	resumeExtensionsSQL = "ALTER ROLE ALL RESET timescaledb.restoring;\nALTER SYSTEM RESET cron.launch_active_jobs;\n"
+	// dropDatabaseSQL also drops a database to which a worker of the server connects again and again.
+	dropDatabaseSQL = `SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS false IS_TEMPLATE false', datname),
+  format('SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid = %s', oid),
+  format('DROP DATABASE %I %s', datname, CASE WHEN current_setting('server_version_num')::int >= 130000 THEN '(FORCE)' END)
+  FROM pg_database WHERE datname = :'name' \gexec
 `
-	// describeSecretSettingsSQL prints the statements that set the secrets which an application keeps in its own settings, as PostgREST does with
-	// app.jwt_secret. VALUE stands for an expression that gives their values.
-	describeSecretSettingsSQL = `SELECT format('ALTER ROLE %s %s SET %I TO %L;', COALESCE(quote_ident(rolname), 'ALL'), 'IN DATABASE ' || quote_ident(datname), name, VALUE)
-  FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting, split_part(setting, '=', 1) name
-  WHERE name ~* '[.].*(pass(word|wd|phrase)?|pw|secret|token|salt|key)$'`
+	// customSettingsSQL selects the settings of databases and roles that are not PostgreSQL's own. Applications keep secrets there, as PostgREST does.
+	customSettingsSQL = ` FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) entry,
+  split_part(entry, '=', 1) name, substr(entry, length(name) + 2) setting WHERE name LIKE '%.%'`
+	alterSettingSQL = `format('ALTER ROLE %s %s', COALESCE(quote_ident(rolname), 'ALL'), 'IN DATABASE ' || quote_ident(datname))`
+	// mayBeSecretSQL holds for all values but switches and short numbers.
+	mayBeSecretSQL = ` AND setting !~* '^(on|off|true|false|[-0-9.]{0,5})$'`
+	// describeCustomSettingsSQL prints the statements that give another server the custom settings of this one.
+	describeCustomSettingsSQL = `SELECT ` + alterSettingSQL + ` || format(' SET %I TO %L;', name, setting)` + customSettingsSQL
+	// dropSecretSettingsSQL rewrites the table, whose file would still have the values.
+	dropSecretSettingsSQL = `SELECT ` + alterSettingSQL + ` || format(' RESET %I', name)` + customSettingsSQL + mayBeSecretSQL + " \\gexec\nVACUUM FULL pg_db_role_setting;\n"
+	// dropSecretSystemSettingsSQL does the same for ALTER SYSTEM, whose settings are among the files of the data directory.
+	dropSecretSystemSettingsSQL = `SELECT format('ALTER SYSTEM RESET %I', name) FROM pg_file_settings WHERE sourcefile LIKE '%/postgresql.auto.conf' AND name LIKE '%.%'` +
+		mayBeSecretSQL + " \\gexec\n"
 	// describeCommonSettingsSQL prints statements with the effect of all ALTER ROLE ALL SET, which pg_dumpall leaves out.
 	describeCommonSettingsSQL = `SELECT format('ALTER ROLE ALL RESET ALL; INSERT INTO pg_db_role_setting VALUES (0, 0, %L);', setconfig) FROM pg_db_role_setting WHERE setdatabase = 0 AND setrole = 0`
-	// forgetPasswordsSQL rewrites the table, whose file would still have the old hashes.
-	forgetPasswordsSQL = "UPDATE pg_authid SET rolpassword = NULL;\nVACUUM FULL pg_authid;\n"
+	listPlacesSQL             = `SELECT current_setting('data_directory'); SELECT current_setting('log_directory'); SELECT current_setting('log_filename');
+SELECT pg_tablespace_location(oid) FROM pg_tablespace WHERE pg_tablespace_location(oid) <> '';
+`
 )
 
-var ownSettingsSQL = strings.Replace(describeSecretSettingsSQL, "VALUE", "substr(setting, length(name) + 2)", 1)
-
-// replaceSecretSettings gives the secret settings random values, and rewrites their table, whose file would still have the old ones.
-func (s Session) replaceSecretSettings(ctx context.Context, login Command) error {
-	sql := strings.Replace(describeSecretSettingsSQL, "VALUE", "'"+rand.Text()+rand.Text()+"'", 1) + " \\gexec\nVACUUM FULL pg_db_role_setting;\n"
-	_, err := s.runScript(ctx, sql, strictPSQL(login, "template1"), "psql")
+// dropSecretSettings removes the custom settings that may be secrets, and tells their names.
+func (s Session) dropSecretSettings(ctx context.Context, login Command) error {
+	res, err := s.runScript(ctx, "SELECT DISTINCT name"+customSettingsSQL+mayBeSecretSQL+" ORDER BY 1;\n"+dropSecretSettingsSQL, strictPSQL(login, "template1"), "psql")
+	if names := strings.Fields(res.Stdout); err == nil && len(names) > 0 && s.OnDroppedSettings != nil {
+		s.OnDroppedSettings(names)
+	}
 	return err
+}
+
+// logTimePattern finds the escapes for the time in the name of a log.
+var logTimePattern = startup.LazyRegexp(`%.`)
+
+func (postgreSQL) listPlaces(ctx context.Context, s Session, login Command) ([]Place, error) {
+	res, err := s.runScript(ctx, listPlacesSQL, strictPSQL(login, "template1"), "psql")
+	lines := strings.Split(strings.TrimSuffix(res.Stdout, "\n"), "\n")
+	if err != nil || len(lines) < 3 {
+		return nil, err
+	}
+	dataDir, log, tablespaces := lines[0], path.Join(lines[1], logTimePattern().ReplaceAllString(lines[2], "*")), lines[3:]
+	places := []Place{{Kind: DataDirectory, Dir: dataDir}, {Kind: NeededFiles, Dir: "pg_wal"}, filesBeginning(Logs, log)}
+	for _, format := range []string{".csv", ".json"} {
+		places = append(places, filesBeginning(Logs, strings.TrimSuffix(log, ".log")+format))
+	}
+	for _, dir := range tablespaces {
+		places = append(places, Place{Kind: NeededFiles, Dir: dir})
+	}
+	return places, nil
 }
 
 // inDatabase passes the name in a variable, because an argument that has an equals sign would be read as a connection string.
@@ -86,7 +122,7 @@ func (postgreSQL) mainDatabase(ctx context.Context, s Session) string {
 }
 
 func (postgreSQL) dump(ctx context.Context, s Session, login Command, databases []string, to Exchange) error {
-	if err := cmp.Or(s.replaceSecretSettings(ctx, login), s.queryInto(ctx, to.path(settingsFile), login, describeCommonSettingsSQL)); err != nil {
+	if err := cmp.Or(s.dropSecretSettings(ctx, login), s.queryInto(ctx, to.path(settingsFile), login, describeCommonSettingsSQL)); err != nil {
 		return err
 	}
 	if err := s.runInto(ctx, to.path(rolesFile), login.withArgs("--roles-only", "--no-role-passwords", "--database=template1"), "pg_dumpall"); err != nil {
@@ -96,7 +132,7 @@ func (postgreSQL) dump(ctx context.Context, s Session, login Command, databases 
 		if _, err := s.runScript(ctx, detachSQL, strictPSQL(login, name), "psql"); err != nil {
 			return err
 		}
-		if err := s.runInto(ctx, dumpFile(to, i), inDatabase(login, name).withArgs("--create", "--clean", "--if-exists", "--no-tablespaces"), "pg_dump"); err != nil {
+		if err := s.runInto(ctx, dumpFile(to, i), inDatabase(login, name).withArgs("--create", "--no-tablespaces"), "pg_dump"); err != nil {
 			return err
 		}
 	}
@@ -110,43 +146,36 @@ func (postgreSQL) load(ctx context.Context, s Session, login Command, databases 
 		return err
 	}
 	own, err := s.runScript(ctx, describeLoginsSQL, strictPSQL(login, "template1"), "psql")
-	settings, settingsErr := s.runScript(ctx, ownSettingsSQL, strictPSQL(login, "template1"), "psql")
+	settings, settingsErr := s.runScript(ctx, describeCustomSettingsSQL, strictPSQL(login, "template1"), "psql")
 	if err := cmp.Or(err, settingsErr); err != nil {
 		return err
 	}
 	// The errors of roles that exist are ignored. The server's own logins come last, since the source may have weaker roles of their names.
-	if err := s.configure(ctx, login, quickSQL+string(roles)+own.Stdout); err != nil {
+	if err := s.configure(ctx, login, pauseExtensionsSQL+quickSQL+string(roles)+own.Stdout); err != nil {
 		return err
 	}
-	for i := range databases {
+	for i, name := range databases {
+		if _, err := s.runScript(ctx, dropDatabaseSQL, strictPSQL(login, "template1").withArgs("--set=name="+name), "psql"); err != nil {
+			return err
+		}
 		if err := s.runFrom(ctx, dumpFile(from, i), strictPSQL(login, "template1"), "psql"); err != nil {
 			return err
 		}
 	}
-	return s.configure(ctx, login, string(common)+settings.Stdout+safeSQL)
+	return s.configure(ctx, login, resumeExtensionsSQL+string(common)+settings.Stdout+safeSQL)
 }
 
-// SaveLogins writes the logins and the secret settings of a new PostgreSQL server into an Exchange.
-func (s Session) SaveLogins(ctx context.Context, to Exchange) error {
+// Detach makes a temporary PostgreSQL server fit for a copy, whose own server has called SaveLogins. It cuts the ties to other servers, and replaces
+// the settings that may be secrets by those of the copy.
+func (s Session) Detach(ctx context.Context, from Exchange) error {
 	c, login, err := s.beginCopy(ctx)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(s.queryInto(ctx, to.path(loginsFile), login, describeLoginsSQL), s.queryInto(ctx, to.path(settingsFile), login, ownSettingsSQL),
-		os.WriteFile(to.path(mainFile), []byte(c.mainDatabase(ctx, s)), 0o600))
-}
-
-// ReplaceLogins gives a temporary PostgreSQL server the result of SaveLogins in place of all its passwords, and cuts its ties to other servers.
-func (s Session) ReplaceLogins(ctx context.Context, from Exchange) error {
-	c, login, err := s.beginCopy(ctx)
-	if err != nil {
-		return err
-	}
-	logins, loginsErr := os.ReadFile(from.path(loginsFile))
 	settings, settingsErr := os.ReadFile(from.path(settingsFile))
 	main, mainErr := os.ReadFile(from.path(mainFile))
 	databases, err := c.listDatabases(ctx, s, login)
-	if err := cmp.Or(loginsErr, settingsErr, mainErr, err, checkMainDatabase(string(main), databases)); err != nil {
+	if err := cmp.Or(settingsErr, mainErr, err, checkMainDatabase(string(main), databases)); err != nil {
 		return err
 	}
 	for _, name := range databases {
@@ -154,9 +183,5 @@ func (s Session) ReplaceLogins(ctx context.Context, from Exchange) error {
 			return err
 		}
 	}
-	if err := cmp.Or(s.replaceSecretSettings(ctx, login), s.configure(ctx, login, endArchivingSQL+string(settings))); err != nil {
-		return err
-	}
-	_, err = s.runScript(ctx, forgetPasswordsSQL+string(logins), strictPSQL(login, "template1"), "psql")
-	return err
+	return cmp.Or(s.dropSecretSettings(ctx, login), s.configure(ctx, login, endArchivingSQL+dropSecretSystemSettingsSQL+string(settings)))
 }

@@ -10,8 +10,10 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/startup"
+	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 type mySQL struct{}
@@ -116,7 +118,24 @@ func (m mySQL) ping(ctx context.Context, s Session) Answer {
 	return Serving
 }
 
-func (mySQL) flushToDisk(context.Context, Session) error { return nil } // nothing to flush, because commits are in the redo log
+func (m mySQL) userClientCommand(ctx context.Context, s Session) (_ Command, user string) {
+	user = s.lookupEnvOrFile(ctx, "MARIADB_USER", "MYSQL_USER")
+	return m.clientCommand(s, user, s.lookupEnvOrFile(ctx, "MARIADB_PASSWORD", "MYSQL_PASSWORD")), user
+}
+
+// flushToDisk waits for a server that is set to write its commits to the redo log only once a second. No statement makes MariaDB do that sooner.
+func (m mySQL) flushToDisk(ctx context.Context, s Session) error {
+	const sql, twoWrites = "SELECT @@innodb_flush_log_at_trx_commit", 2 * time.Second
+	res, err := m.query(ctx, s, m.rootClientCommand(ctx, s), sql)
+	if err != nil {
+		login, _ := m.userClientCommand(ctx, s)
+		res, _ = m.query(ctx, s, login, sql) // without an answer, the default is assumed
+	}
+	if strings.TrimSpace(res.Stdout) == "0" {
+		wait.For(ctx, twoWrites)
+	}
+	return nil
+}
 
 // listLocalTablesQuery lists MySQL's tables, except those whose storage engine keeps the rows elsewhere. An unopenable table has no engine.
 const listLocalTablesQuery = `SELECT HEX(table_schema), HEX(table_name) FROM information_schema.tables
@@ -130,8 +149,7 @@ func (m mySQL) verifyByReadingAllData(ctx context.Context, s Session) error {
 	if asRoot == nil {
 		return m.checkTables(ctx, s, root, tables.Stdout)
 	}
-	user := s.lookupEnvOrFile(ctx, "MARIADB_USER", "MYSQL_USER")
-	login := m.clientCommand(s, user, s.lookupEnvOrFile(ctx, "MARIADB_PASSWORD", "MYSQL_PASSWORD"))
+	login, user := m.userClientCommand(ctx, s)
 	tables, err := m.query(ctx, s, login, listLocalTablesQuery)
 	if user == "" || err != nil {
 		return s.loginError(asRoot)

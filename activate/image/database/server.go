@@ -1,5 +1,5 @@
 // Package database handles database servers that users run from container images: it recognises them, checks that they can open the existing data,
-// and queries them with their own client programs. It does no I/O: callers supply a Console or Files.
+// and queries them with their own client programs. It reaches a container only through a Session or Files.
 //
 // An image may be set up in unforeseen ways, so only clear evidence marks its data as bad. In doubt the result is ErrNoAccess, and callers treat the
 // data as plain files.
@@ -30,8 +30,9 @@ type Program struct {
 // Server describes a database server that runs from a container image.
 type Server struct {
 	Engine  state.Engine
-	DataDir string     // the path inside the container
-	Volume  state.Bind // the volume that contains DataDir
+	DataDir string       // the path inside the container
+	Volume  state.Bind   // the volume that contains DataDir
+	Volumes []state.Bind // all that the container has
 
 	scripted bool // true if the command is a shell script, whose last command is args
 	args     []string
@@ -69,7 +70,7 @@ func (p Program) Engine() state.Engine {
 
 // Recognise detects a container that starts a database server and keeps its data in a volume. If the model names the engine, a volume suffices.
 func Recognise(p Program) (s Server, ok bool) {
-	s = Server{Engine: p.Engine(), scripted: len(p.Command) > 0 && isShell(p.Command[0]), args: p.effectiveCommand(), env: p.Env, dir: p.Dir}
+	s = Server{Engine: p.Engine(), Volumes: p.Volumes, scripted: len(p.Command) > 0 && isShell(p.Command[0]), args: p.effectiveCommand(), env: p.Env, dir: p.Dir}
 	e, known := engines[s.Engine]
 	if !known {
 		return Server{}, false

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -130,6 +131,14 @@ func TestRefusedLoginIsNoDamage(t *testing.T) {
 		}}.ReadAll(t.Context())
 		if !errors.Is(err, ErrNoAccess) || strings.Contains(argv, "hush") || !strings.Contains(variables, "=hush") {
 			t.Errorf("%s: %v, after %s with %s", server, err, argv, variables)
+		}
+	}
+}
+
+func TestFindDataDirectory(t *testing.T) {
+	for file, want := range map[string]string{"18/docker/global/pg_control": "PostgreSQL", "WiredTiger.turtle": "MongoDB", "photos/global/cat.jpg": ""} {
+		if got := FindDataDirectory(fstest.MapFS{file: {}}); got != want {
+			t.Errorf("%s: %q, want %q", file, got, want)
 		}
 	}
 }

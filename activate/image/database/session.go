@@ -41,6 +41,12 @@ type Session struct {
 	Server
 	Console Console
 	Ports   []int // the ports on which the server listens, if known
+	// Root is the directory in which this process finds the container's files.
+	Root string
+	// AdminPassword is set if the server was started with AdmitAdministrator.
+	AdminPassword string
+	// OnDroppedSettings, unless nil, gets the names of the settings that a copy goes without.
+	OnDroppedSettings func(names []string)
 }
 
 // Answer is the result of Ping.

@@ -19,23 +19,41 @@ import (
 // companionSuffixes name the files beside a database that have earlier or later versions of its pages.
 var companionSuffixes = []string{"-journal", "-wal", "-shm"}
 
-// RewriteAll rewrites each database below dir, so that no file keeps a row that was changed or deleted. Nothing else may use dir. scratch is a
+// FindAll returns the paths of the databases below dir, relative to it.
+func FindAll(dir string) (names []string, _ error) {
+	root, err := os.OpenRoot(dir)
+	if errors.Is(err, fs.ErrNotExist) { // a container that has not started has no volumes yet
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer func() { _ = root.Close() }()
+	err = fs.WalkDir(root.FS(), ".", func(name string, e fs.DirEntry, err error) error {
+		if err == nil && e.Type().IsRegular() && isDatabaseFile(root, name) {
+			names = append(names, name)
+		}
+		return err
+	})
+	return names, err
+}
+
+// RewriteAll rewrites the named databases below dir, so that no file keeps a row that was changed or deleted. Nothing else may use dir. scratch is a
 // directory that does not exist yet.
-func RewriteAll(ctx context.Context, dir, scratch string) error {
+func RewriteAll(ctx context.Context, dir string, names []string, scratch string) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = root.Close() }()
-	return fs.WalkDir(root.FS(), ".", func(name string, e fs.DirEntry, err error) error {
-		if err != nil || !e.Type().IsRegular() || !isDatabaseFile(root, name) {
-			return err
-		}
+	for _, name := range names {
 		if err := rewrite(ctx, root, name, scratch); err != nil {
 			return fmt.Errorf("rewrite the SQLite database %q: %w", name, err)
 		}
-		return os.RemoveAll(scratch)
-	})
+		if err := os.RemoveAll(scratch); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func isDatabaseFile(root *os.Root, name string) bool {

@@ -63,13 +63,28 @@ type Member struct {
 	Anonymise []string     `json:",omitempty"`
 	Database  DatabaseStep `json:",omitzero"`
 	Yields    string       `json:",omitempty"` // the name under which the service's files are handed over at the end
+	Selection Selection    `json:",omitempty"` // of those files
 }
+
+// Selection says which of a service's files are handed over. No selection has the files of a server that is Dumping or Locating.
+type Selection string
+
+// The selections.
+const (
+	AllFiles Selection = ""
+	// WithSQLiteRewritten has all files, but no SQLite database keeps a row that was changed or deleted.
+	WithSQLiteRewritten Selection = "rewritten"
+	// OnlySQLite has the rewritten databases that the anonymiser has opened for writing.
+	OnlySQLite Selection = "sqlite"
+)
 
 // DatabaseStep is what a database server does for the copy of a system.
 type DatabaseStep struct {
-	Step   Stage // Dumping, Loading, SavingLogins or SettingLogins
+	Step   Stage // Locating, Dumping, Loading, SavingLogins, SettingLogins or Detaching
 	Engine state.Engine
 	Name   string // the source's server and the copy's find each other's files by it
+	// Volumes are the services whose data is being copied. The step fails if it needs files of the server that lie elsewhere.
+	Volumes []string `json:",omitempty"`
 }
 
 // IsTested reports whether the restore drill reads, counts and verifies this service's data.
@@ -124,10 +139,16 @@ const (
 // The further phases of an order that hands over.
 const (
 	Anonymising   Stage = "anonymising in"
+	Locating      Stage = "leaving out the files of"
 	Dumping       Stage = "dumping"
 	Loading       Stage = "loading the dump into"
 	SavingLogins  Stage = "creating the logins of"
 	SettingLogins Stage = "replacing the logins of"
+	// Detaching is SettingLogins for a copy, which also loses its ties to other servers.
+	Detaching Stage = "detaching and replacing the logins of"
+
+	DroppingSettings Stage = "leaving out the source's values of the database settings"
+	DroppingSQLite   Stage = "leaving out the SQLite databases that the anonymiser has not opened in"
 )
 
 // Message reports the progress of a restore drill. The last message carries the Report.

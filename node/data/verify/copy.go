@@ -68,7 +68,7 @@ func (w Workbench) Run(ctx context.Context, o drill.Order) (err error) {
 		return lack
 	}
 	if err == nil {
-		return w.clear()
+		return w.Clear()
 	}
 	_, reason := inside.Judge(err)
 	for _, m := range o.Members {
@@ -77,8 +77,8 @@ func (w Workbench) Run(ctx context.Context, o drill.Order) (err error) {
 	return errors.New(reason)
 }
 
-// clear deletes what a sandbox has left, except for what it hands over, and the images, which the next one may need too.
-func (w Workbench) clear() error {
+// Clear deletes what a sandbox has left, except for what it hands over, and the images, which the next one may need too. A Run that succeeds calls it.
+func (w Workbench) Clear() error {
 	dir := w.cfg.Scratch.drillDataDir()
 	keeper.RemoveGroups(dir)
 	entries, err := os.ReadDir(dir)
@@ -87,5 +87,5 @@ func (w Workbench) clear() error {
 			err = errors.Join(err, statedir.Remove(filepath.Join(dir, e.Name())))
 		}
 	}
-	return errors.Join(err, os.Remove(w.cfg.Scratch.rootDir()))
+	return errors.Join(err, os.RemoveAll(w.cfg.Scratch.rootDir()))
 }

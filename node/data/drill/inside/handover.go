@@ -10,10 +10,8 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate"
-	"github.com/isonomia-mesh/isonomia/activate/image/database"
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
-	"github.com/isonomia-mesh/isonomia/activate/process"
 	"github.com/isonomia-mesh/isonomia/internal/startup"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -35,32 +33,48 @@ func (c *sandboxDrill) handOver(ctx context.Context) error {
 	if err := c.checkAllStarted(); err != nil {
 		return err
 	}
+	untouched, err := c.anonymiseAll(ctx)
+	if err != nil {
+		return err
+	}
+	var withheld []storedPlace
+	for _, m := range c.members {
+		places, err := c.passOnDatabase(ctx, m.Member)
+		if err != nil {
+			return fmt.Errorf("%s: %w", m.Spec.Service, err)
+		}
+		withheld = append(withheld, places...)
+	}
+	if err := c.stopAll(ctx, func(m *drilledService) bool { return m.Spec.Spec.Type != types.Volume }); err != nil {
+		return err
+	}
+	for _, m := range c.members {
+		if err := c.yieldFiles(ctx, m.Member, withheld, untouched); err != nil {
+			return fmt.Errorf("%s: %w", m.Spec.Service, err)
+		}
+	}
+	return nil
+}
+
+// anonymiseAll runs the anonymisers, and then stops all programs, so that nothing writes any more. It returns the SQLite databases that none has opened.
+func (c *sandboxDrill) anonymiseAll(ctx context.Context) (untouched map[fileID]bool, _ error) {
+	watch, err := c.watchSQLite()
+	if err != nil {
+		return nil, err
+	}
 	for _, m := range c.members {
 		if len(m.Anonymise) == 0 {
 			continue
 		}
 		c.sendProgress(drill.Anonymising, m.Member)
 		if err := c.anonymise(ctx, m); err != nil {
-			return fmt.Errorf("the command that anonymises the data failed in %s: %w", m.Spec.Service, err)
+			return nil, fmt.Errorf("the command that anonymises the data failed in %s: %w", m.Spec.Service, err)
 		}
 	}
-	if err := c.stopAll(ctx, func(m *drilledService) bool { return m.isProgram }); err != nil { // so that nothing writes any more
-		return err
+	if err := c.stopAll(ctx, func(m *drilledService) bool { return m.isProgram }); err != nil || watch == nil {
+		return nil, err
 	}
-	for _, m := range c.members {
-		if err := c.passOnDatabase(ctx, m.Member); err != nil {
-			return fmt.Errorf("%s: %w", m.Spec.Service, err)
-		}
-	}
-	if err := c.stopAll(ctx, func(m *drilledService) bool { return m.Spec.Spec.Type != types.Volume }); err != nil {
-		return err
-	}
-	for _, m := range c.members {
-		if err := c.yieldFiles(ctx, m.Member); err != nil {
-			return fmt.Errorf("%s: %w", m.Spec.Service, err)
-		}
-	}
-	return nil
+	return watch.end()
 }
 
 func (c *sandboxDrill) checkAllStarted() error {
@@ -119,44 +133,6 @@ func (c *sandboxDrill) findPSQLError(ctx context.Context, in activate.Instance) 
 	return "", nil
 }
 
-func (c *sandboxDrill) sessionWith(ctx context.Context, m drill.Member) (database.Session, error) {
-	r, in := c.instanceOf(m)
-	db, ok := c.databaseServerOf(m)
-	if r.IsImageServer() {
-		opened, err := process.OpenImage(in)
-		if err != nil {
-			return database.Session{}, err
-		}
-		db, ok = opened.Server, true
-	}
-	if !ok {
-		return database.Session{}, errors.New("the service is no database that keeps its data in a volume")
-	}
-	p, err := c.findProcess(ctx, m, in)
-	return process.SessionWith(in, db, p.PID), err
-}
-
-func (c *sandboxDrill) passOnDatabase(ctx context.Context, m drill.Member) error {
-	if m.Database.Step == "" {
-		return nil
-	}
-	session, err := c.sessionWith(ctx, m)
-	if err != nil {
-		return err
-	}
-	if session.Engine != m.Database.Engine {
-		return fmt.Errorf("the service runs %s, but the source has %s", session.Engine, m.Database.Engine)
-	}
-	exchange := filepath.Join(c.Dir, HandoverDir, m.Database.Name)
-	if err := os.MkdirAll(exchange, 0o700); err != nil {
-		return err
-	}
-	c.sendProgress(m.Database.Step, m)
-	steps := map[drill.Stage]func(context.Context, database.Exchange) error{
-		drill.Dumping: session.Dump, drill.Loading: session.Load, drill.SavingLogins: session.SaveLogins, drill.SettingLogins: session.ReplaceLogins}
-	return steps[m.Database.Step](ctx, database.Exchange(exchange))
-}
-
 // stopAll stops the services that are up and selected. Only those whose files are wanted get time to shut down.
 func (c *sandboxDrill) stopAll(ctx context.Context, selects func(*drilledService) bool) error {
 	for _, m := range slices.Backward(c.servicesInPhase(serviceUp)) {
@@ -164,8 +140,10 @@ func (c *sandboxDrill) stopAll(ctx context.Context, selects func(*drilledService
 			continue
 		}
 		_, in := c.instanceOf(m.Member)
-		if in.Spec.Grace = time.Millisecond; m.Database.Step == drill.Loading || m.Database.Step == drill.SettingLogins {
+		if slices.Contains([]drill.Stage{drill.Loading, drill.SettingLogins, drill.Detaching}, m.Database.Step) {
 			in.Spec.Grace = shutdownGrace
+		} else if !m.isProgram || !c.writesAnonymisedFiles(m.Member) {
+			in.Spec.Grace = time.Millisecond
 		}
 		if err := c.moduleOf(m.Member).Stop(ctx, in); err != nil {
 			return fmt.Errorf("stop %s: %w", m.Spec.Service, err)
@@ -175,27 +153,48 @@ func (c *sandboxDrill) stopAll(ctx context.Context, selects func(*drilledService
 	return nil
 }
 
-func (c *sandboxDrill) yieldFiles(ctx context.Context, m drill.Member) error {
+// writesAnonymisedFiles reports whether a program may still have changes of the anonymiser in its memory, which belong in files that are handed over.
+func (c *sandboxDrill) writesAnonymisedFiles(m drill.Member) bool {
+	return slices.ContainsFunc(c.Members, func(store drill.Member) bool {
+		return store.Selection == drill.WithSQLiteRewritten && (store.Spec.Service == m.Spec.Service || m.Spec.WritesTo(store.Spec))
+	})
+}
+
+// filesOf returns the directory with the data of a volume, or with the own volumes of a container.
+func (c *sandboxDrill) filesOf(m drill.Member) string {
+	r, in := c.instanceOf(m)
+	if r.Spec.Type == types.Volume {
+		return statedir.Place(in.StateDir).Live()
+	}
+	return in.StateDir
+}
+
+func (c *sandboxDrill) yieldFiles(ctx context.Context, m drill.Member, withheld []storedPlace, untouched map[fileID]bool) error {
 	if m.Yields == "" {
 		return nil
 	}
-	r, in := c.instanceOf(m)
-	from, to := in.StateDir, FilesOf(c.Dir, m.Yields)
+	from, to := c.filesOf(m), FilesOf(c.Dir, m.Yields)
 	if server, ok := c.moduleOf(m).(activate.VolumeServer); ok {
 		if err := os.Mkdir(to, 0o700); err != nil {
 			return err
 		}
 		return server.FillVolume(from, to)
 	}
-	if r.Spec.Type == types.Volume {
-		from = statedir.Place(from).Live()
-	}
-	if err := os.Rename(from, to); err != nil || !c.isAnonymising() {
+	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return c.agent.RewriteSQLite(ctx, to, filepath.Join(c.Dir, types.StatePath("", ""), "_sqlite"))
-}
-
-func (c *sandboxDrill) isAnonymising() bool {
-	return slices.ContainsFunc(c.Members, func(m drill.Member) bool { return len(m.Anonymise) > 0 })
+	root, err := os.OpenRoot(to)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = root.Close() }()
+	for _, p := range withheld {
+		if p.service == m.Spec.Service {
+			err = errors.Join(err, p.removeFrom(root))
+		}
+	}
+	if err != nil || m.Selection == drill.AllFiles {
+		return err
+	}
+	return c.rewriteSQLite(ctx, m, root, untouched)
 }

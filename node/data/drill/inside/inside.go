@@ -58,8 +58,10 @@ type Agent struct {
 	Dirs       func(system, id string) (stateDir, runDir string)
 	// Database recognises a database server in an image. dataService is the service that owns the server's data.
 	Database func(*state.State, state.InstanceSpec) (db database.Server, dataService string, ok bool)
-	// RewriteSQLite rewrites the SQLite databases below dir without their old rows. scratch must not exist.
-	RewriteSQLite func(ctx context.Context, dir, scratch string) error
+	// FindSQLite returns the paths of the SQLite databases below dir, relative to it.
+	FindSQLite func(dir string) ([]string, error)
+	// RewriteSQLite rewrites results of FindSQLite without their old rows. scratch must not exist.
+	RewriteSQLite func(ctx context.Context, dir string, names []string, scratch string) error
 }
 
 // Node describes the only node in the sandbox, for which an Agent is created.
@@ -85,7 +87,7 @@ type sandboxDrill struct {
 	agent       Agent
 	state       *state.State
 	store       *snapshotstore.Store
-	password    string // the password of drillLogin
+	password    string // the password of drillLogin, and of the administrator of a database in an image
 	out         *json.Encoder
 	report      drill.Report
 	members     []*drilledService      // the drill's services, in the order of Input.Members
@@ -186,8 +188,10 @@ func instanceKeyInDrill(m drill.Member) string {
 	return state.InstanceKey(NodeID, filepath.Base(m.Spec.Key))
 }
 
-func (c *sandboxDrill) sendProgress(stage drill.Stage, m drill.Member) {
-	_ = c.out.Encode(drill.Message{Stage: stage, What: m.Spec.Service}) // a write fails only if the agent is gone, which kills this process
+func (c *sandboxDrill) sendProgress(stage drill.Stage, m drill.Member) { c.tell(stage, m.Spec.Service) }
+
+func (c *sandboxDrill) tell(stage drill.Stage, what string) {
+	_ = c.out.Encode(drill.Message{Stage: stage, What: what}) // a write fails only if the agent is gone, which kills this process
 }
 
 func (c *sandboxDrill) setUp(ctx context.Context) (err error) {
@@ -285,6 +289,9 @@ func (c *sandboxDrill) instanceOf(m drill.Member) (state.Instance, activate.Inst
 		if len(m.Verify) > 0 {
 			in.Logins[drillLogin] = []byte(c.password)
 		}
+	}
+	if m.Database.Step != "" {
+		in = withAdministrator(in, c.password)
 	}
 	return r, in
 }
