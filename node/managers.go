@@ -47,8 +47,8 @@ func (n *Node) openServer() {
 		CheckHostPath: n.deployer.CheckRecoveryInto})
 	collector := &gc.Collector{Cluster: n.cluster, Agent: n.agent, Content: n.content, HoldDeployments: n.deployer.HoldForDeletion}
 	restorer := &change.Restorer{Cluster: n.cluster, Agent: n.agent, States: n.states, Store: n.store, Deployer: n.deployer, Snapshots: snapshots, Collector: collector,
-		Recoverer: recoverer, Emit: n.emit, Log: n.log}
-	n.previews = &change.Previews{Restorer: restorer, ManagersKeys: n.upkeep.ManagersKeys}
+		Recoverer: recoverer, ManagersKeys: n.upkeep.ManagersKeys, Emit: n.emit, Log: n.log}
+	n.previews = &change.Previews{Restorer: restorer}
 	nodes := &change.Nodes{Cluster: n.cluster, Agent: n.agent, Upkeep: n.upkeep, Restorer: restorer, Collector: collector, Emit: n.emit, Log: n.log}
 	n.api = server.New(server.Config{Dir: n.cfg.Dir, Version: Version, Keeper: n.keeper.PID, Log: n.log, Cluster: n.cluster,
 		Store: n.store, States: n.states, Agent: n.agent, Content: n.content, Builds: n.builds, Rebuild: n.rebuild, Upkeep: n.upkeep, Vault: n.vault,

@@ -134,8 +134,15 @@ func (db imageDatabase) isDatabase(p volumeProject) {
 	deployed(p.T, p.cli("rollback", "--with-state", "--yes"))
 	p.prints("db", db.read, "before")
 
-	if r := p.cli("restore", "--from-system", "live"); strings.Contains(r.Stdout, "passwords of system live") == (db == redisImage) {
-		p.Errorf("the warning of passwords is wrong: %s%s", r.Stdout, r.Stderr)
+	if db != redisImage {
+		staging := p
+		staging.system += "-staging"
+		p.write(".env", "PASSWORD=of-staging\n")
+		deployed(p.T, db.deploy(staging, "db", 1))
+		deployed(p.T, p.cli("snapshot", db.state))
+		says(p.T, staging.cli("restore", "--from-system", p.system, "--yes"), ExitDone, "with this system's logins")
+		staging.prints("db", db.read, "before")
+		deployed(p.T, staging.cli("undeploy", "--delete-state", "--yes"))
 	}
 
 	p.prints("db", db.damage, "")

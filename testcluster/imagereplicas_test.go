@@ -185,7 +185,7 @@ func TestImageBeginsWithReplicas_Long(t *testing.T) {
 	p.adds("d", "a b c d")
 
 	// So does a snapshot of that volume.
-	says(t, p.cli("restore", "--from-system", "shop", "--yes"), ExitDone, "the database db gets the users and passwords of system shop")
+	says(t, p.cli("restore", "--from-system", "shop", "--yes"), ExitDone, "with this system's logins")
 	p.adds("e", "a b c e")
 }
 

@@ -25,8 +25,8 @@ func container(name, more string, mounts ...string) string {
 func planShop(t *testing.T, web string, chosen map[string]string) Plan {
 	t.Helper()
 	text := container("web", web+"\ndepends_on = [\"pg\", \"redis\"]", "uploads", "reports:ro") + container("writer", "", "reports") +
-		container("pg", "", "pgdata") + container("my", "", "mydata") + container("redis", "", "queue")
-	for _, name := range []string{"uploads", "reports", "pgdata", "mydata", "queue"} {
+		container("pg", "", "pgdata", "wal") + container("my", "", "mydata") + container("redis", "", "queue")
+	for _, name := range []string{"uploads", "reports", "pgdata", "mydata", "queue", "wal"} {
 		choice := ""
 		if chosen[name] != "" {
 			choice = fmt.Sprintf("in_previews = %q", chosen[name])
@@ -41,7 +41,10 @@ func planShop(t *testing.T, web string, chosen map[string]string) Plan {
 	in, _ := c.S.Intent("default", 1)
 	in.Source.Format.Language = state.LanguageCompose
 	c.S.Intents = c.S.Intents.Set(state.SystemKey("default", 1), in)
-	servers := map[string][]Database{"pgdata": {{"pg", state.EnginePostgreSQL}}, "mydata": {{"my", state.EngineMySQL}}, "queue": {{"redis", state.EngineRedis}}}
+	servers := map[string][]Database{"pgdata": {{"pg", state.EnginePostgreSQL, ""}}, "mydata": {{"my", state.EngineMySQL, ""}}, "queue": {{"redis", state.EngineRedis, ""}}}
+	if chosen[unrecognised] != "" {
+		servers[chosen[unrecognised]] = []Database{{FilesOf: "MongoDB"}}
+	}
 	databases := map[string][]Database{}
 	for _, r := range Stores(c.S, "default") {
 		databases[r.Key] = servers[r.Service]
@@ -53,7 +56,11 @@ func planShop(t *testing.T, web string, chosen map[string]string) Plan {
 	return p
 }
 
-const anonymiser = `anonymise = ["scrub"]`
+const (
+	anonymiser = `anonymise = ["scrub"]`
+	// unrecognised is the key, among the choices for planShop, of a volume with the files of a database.
+	unrecognised = "unrecognised"
+)
 
 func TestWhatACopyGets(t *testing.T) {
 	t.Parallel()
@@ -62,13 +69,24 @@ func TestWhatACopyGets(t *testing.T) {
 		chosen map[string]string
 		want   string
 	}{
-		{"", nil, "mydata: dump, pgdata: files with own logins, queue: empty, reports: files, uploads: files"},
-		{"", map[string]string{"pgdata": "empty", "queue": "unchanged"}, "mydata: dump, pgdata: empty, queue: files, reports: files, uploads: files"},
-		{anonymiser, nil, "mydata: empty, pgdata: dump, queue: empty, reports: empty, uploads: anonymised files"},
-		{anonymiser, map[string]string{"mydata": "unchanged", "pgdata": "unchanged", "reports": "unchanged"}, "mydata: dump, pgdata: dump, queue: empty, reports: files, uploads: anonymised files"},
+		{"", nil, "mydata: dump, pgdata: files with own logins, queue: empty, reports: files, uploads: files, wal: files"},
+		{"", map[string]string{"pgdata": "empty", "queue": "unchanged"}, "mydata: dump, pgdata: empty, queue: files, reports: files, uploads: files, wal: files"},
+		{"", map[string]string{unrecognised: "reports"}, "mydata: dump, pgdata: files with own logins, queue: empty, reports: refused, uploads: files, wal: files"},
+		{"", map[string]string{unrecognised: "reports", "reports": "unchanged"}, "mydata: dump, pgdata: files with own logins, queue: empty, reports: files, uploads: files, wal: files"},
+		{anonymiser, nil, "mydata: empty, pgdata: dump, queue: empty, reports: empty, uploads: SQLite databases, wal: files of the new database"},
+		{anonymiser, map[string]string{"mydata": "unchanged", "pgdata": "empty", "reports": "unchanged", "uploads": "anonymised"},
+			"mydata: dump, pgdata: empty, queue: empty, reports: files, uploads: anonymised files, wal: empty"},
+		{anonymiser, map[string]string{"queue": "anonymised", "reports": "anonymised", "uploads": "anonymised", unrecognised: "uploads", "wal": "empty"},
+			"mydata: empty, pgdata: dump, queue: refused, reports: refused, uploads: refused, wal: empty"},
 	} {
 		var got []string
 		for _, part := range planShop(t, c.web, c.chosen).Parts {
+			if part.Refusal != "" {
+				part.Method = "refused"
+			}
+			if isPartial := part.Method == LeftEmpty || part.Method == AsSQLite; isPartial && !strings.Contains(part.Why, "in_previews") {
+				t.Errorf("%s lacks the line to add: %q", part.Name, part.Why)
+			}
 			got = append(got, fmt.Sprint(part.Name, ": ", part.Method))
 		}
 		if slices.Sort(got); strings.Join(got, ", ") != c.want {
@@ -94,8 +112,18 @@ func TestAnonymiserGetsItsDataWhateverIsWanted(t *testing.T) {
 		}
 		started = append(started, r.Service)
 	}
-	if slices.Sort(needed); !slices.Equal(needed, []string{"pgdata", "reports", "uploads"}) || slices.Contains(started, "writer") || slices.Contains(started, "my") {
+	if slices.Sort(needed); !slices.Equal(needed, []string{"pgdata", "reports", "uploads", "wal"}) || slices.Contains(started, "writer") || slices.Contains(started, "my") {
 		t.Errorf("it needs %v, and starts %v", needed, started)
+	}
+}
+
+// A caller who asks for the volume with the WAL alone must not get it past the server that knows what is in it.
+func TestServerIsAskedAboutEachOfItsVolumes(t *testing.T) {
+	t.Parallel()
+	p := planShop(t, anonymiser, map[string]string{"pgdata": "empty", "wal": "unchanged"})
+	wanted := slices.DeleteFunc(slices.Clone(p.Parts), func(part Part) bool { return part.Name != "wal" })
+	if servers := p.Servers(wanted); len(servers) != 1 || servers[0].Service != "pg" || !wanted[0].IsFromSandbox() {
+		t.Errorf("%v are asked about %+v", servers, wanted[0].Method)
 	}
 }
 

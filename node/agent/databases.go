@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"os"
 	"slices"
 	"time"
 
@@ -51,24 +52,26 @@ func (i *instances) databasesUsingDataOf(s *state.State, r state.InstanceSpec) (
 	return all
 }
 
-// DatabasesWithLogins returns the database services that keep their users and passwords in the data of the given instance on this node.
-func (a *Agent) DatabasesWithLogins(_ context.Context, instance string) (services []string, _ error) {
-	s := a.cfg.Replica.State()
-	for _, db := range a.instances.databasesUsingDataOf(s, s.Instances.At(instance).InstanceSpec) {
-		if db.Engine != state.EngineRedis { // Redis gets its password from its command line
-			services = append(services, db.spec.Service)
-		}
-	}
-	return services, nil
-}
-
-// DatabasesIn returns the database servers that keep their files in the data of the given instance on this node.
+// DatabasesIn returns the database servers that keep their files in the data of the given instance on this node. If it recognises none, it looks
+// for the files of one.
 func (a *Agent) DatabasesIn(_ context.Context, instance string) (all []previews.Database, _ error) {
 	s := a.cfg.Replica.State()
-	for _, db := range a.instances.databasesUsingDataOf(s, s.Instances.At(instance).InstanceSpec) {
+	r := s.Instances.At(instance).InstanceSpec
+	for _, db := range a.instances.databasesUsingDataOf(s, r) {
 		all = append(all, previews.Database{Service: db.spec.Service, Engine: db.Engine})
 	}
-	return slices.Compact(all), nil
+	if len(all) > 0 || r.IsImageServer() || r.Spec.Type != types.Volume && !r.Spec.Launch.Image {
+		return slices.Compact(all), nil
+	}
+	root, err := os.OpenRoot(cmp.Or(r.Spec.HostPath, a.instances.of(s, r, 0).StateDir))
+	if err != nil { // it has no data yet, or is one file
+		return nil, nil
+	}
+	defer func() { _ = root.Close() }()
+	if product := database.FindDataDirectory(root.FS()); product != "" {
+		all = append(all, previews.Database{FilesOf: product})
+	}
+	return all, nil
 }
 
 func (i *instances) checkDatabase(ctx context.Context, s *state.State, r state.Instance) error {

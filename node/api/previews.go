@@ -45,7 +45,7 @@ type CopyPlanRequest struct {
 	Volumes []CopyVolume `json:"volumes"`
 }
 
-// CopyPlan says what those of a copy's volumes get that have no data yet. It omits the volumes that the source lacks.
+// CopyPlan says what those of a copy's volumes get that have no data yet. It omits the volumes that the source lacks, except for host paths.
 type CopyPlan struct {
 	Anonymised bool           `json:"anonymised"`
 	Volumes    []CopiedVolume `json:"volumes"`
@@ -54,9 +54,9 @@ type CopyPlan struct {
 // CopiedVolume is one volume of a CopyPlan.
 type CopiedVolume struct {
 	CopyVolume
-	// Method is "files", "anonymised files", "dump", "files with own logins" or "empty".
+	// Method is "files", "anonymised files", "SQLite databases", "files of the new database", "dump", "files with own logins" or "empty".
 	Method     string `json:"method"`
-	Why        string `json:"why,omitempty"` // it starts empty
+	Why        string `json:"why,omitempty"` // what it does not get, or gets that may surprise, and how to change that
 	IsDatabase bool   `json:"is_database,omitempty"`
 	// MayBeCode says that the source mounts a path of its project here, to which no container is known to have written.
 	MayBeCode bool `json:"may_be_code,omitempty"`

@@ -144,6 +144,8 @@ type CopySnapshotRequest struct {
 	FromComponent string `json:"from_component,omitempty"`
 	// WholeSystem refuses the copy unless the source has a snapshot of every volume and database that the system had there.
 	WholeSystem bool `json:"whole_system,omitempty"`
+	// Verbatim leaves the source's logins in the copy of a database. The copy is a stray snapshot (never restored automatically).
+	Verbatim bool `json:"verbatim,omitempty"`
 }
 
 // WholeCopyRequest is the body of POST /v1/restore/whole/copy. Without a Service, it selects every volume and database of the system.

@@ -26,7 +26,6 @@ var (
 	callForecast       = rpc.Call[map[string]budget.Allowance, map[string]budget.Forecast]{Pattern: "POST /forecast", From: rpc.Managers, Idempotent: true}
 	callPaths          = rpc.Call[[]string, map[string]diff.PathFacts]{Pattern: "POST /paths", From: rpc.Managers, Idempotent: true}
 	callOrphans        = rpc.Call[volumes.Change, []volumes.Orphan]{Pattern: "POST /orphans", From: rpc.Managers, Idempotent: true}
-	callLoginDatabases = rpc.Call[string, []string]{Pattern: "POST /databases-with-logins", From: rpc.Managers, Idempotent: true, Timeout: cluster.ObservePatience}
 	callRestoreRemarks = rpc.Call[restoreRemarksRequest, api.Restored]{Pattern: "POST /restore-remarks", From: rpc.Managers, Idempotent: true}
 	callTakenPorts     = rpc.Call[bool, []string]{Pattern: "POST /taken-ports", From: rpc.Managers, Idempotent: true, Timeout: cluster.ObservePatience}
 )
@@ -91,7 +90,7 @@ func (n *Deployer) PeerHandlers() []rpc.Handler {
 // PeerHandlers returns the handlers of the calls that the Restorer of another node makes.
 func (n *Restorer) PeerHandlers() []rpc.Handler {
 	return []rpc.Handler{
-		rpc.Serve(callLoginDatabases, n.Agent.DatabasesWithLogins),
+		rpc.Serve(callKeepLogins, n.keepLoginsHere),
 		rpc.Serve(callCompareHostPath, n.Agent.CompareHostPath),
 		rpc.Serve(callPutPath, n.Agent.RestorePath),
 		rpc.Serve(callRestoreRemarks, n.handleRestoreRemarks),

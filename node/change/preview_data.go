@@ -23,7 +23,6 @@ import (
 // Previews copies the data of systems, and removes the systems that expire.
 type Previews struct {
 	*Restorer
-	ManagersKeys func(state.Cluster) ([][]byte, error)
 
 	filling  sync.Mutex // held while a copy is made, because each needs the memory and disk space of its source
 	removing locks.ByName
@@ -79,15 +78,20 @@ func (n *Previews) planCopy(ctx context.Context, s *state.State, req api.CopyPla
 	if p, err = previews.PlanCopy(s, req.CopyOf, m, databases); err != nil {
 		return p, nil, &api.Error{Code: api.CodeConflict, Message: err.Error()}
 	}
-	for _, part := range p.Parts {
-		matches := func(v api.CopyVolume) bool {
+	for _, v := range wanted {
+		i := slices.IndexFunc(p.Parts, func(part previews.Part) bool {
 			if path := part.Holder.Spec.HostPath; path != "" {
 				return v.HostPath == path
 			}
 			return v.Service == part.Name
-		}
-		if i := slices.IndexFunc(wanted, matches); i >= 0 {
-			parts = append(parts, copiedPart{part, wanted[i]})
+		})
+		switch {
+		case i >= 0 && p.Parts[i].Refusal != "":
+			return p, nil, &api.Error{Code: api.CodeConflict, Message: "nothing was changed: " + view.Prepare(s, req.CopyOf, p.Parts[i].Refusal)}
+		case i >= 0:
+			parts = append(parts, copiedPart{p.Parts[i], v})
+		case v.HostPath != "":
+			parts = append(parts, copiedPart{previews.Part{Name: v.Service, Method: previews.LeftEmpty, Why: p.DescribeUnsavedHostPath(v.HostPath)}, v})
 		}
 	}
 	return p, parts, nil

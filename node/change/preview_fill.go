@@ -5,7 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -58,7 +61,7 @@ func (f *fill) checkTarget(part copiedPart) error {
 		return errors.New("the deployment does not create it")
 	case needsServer && !hasServer:
 		return fmt.Errorf("it has the database of the service %s in %s, and the copy has no such service", part.Database.Service, f.CopyOf)
-	case part.Method != previews.AsDump && (holder.Spec.Type == types.Process) != (part.Holder.Spec.Type == types.Process):
+	case part.Method != previews.AsDump && part.Method != previews.AsNewDatabase && (holder.Spec.Type == types.Process) != (part.Holder.Spec.Type == types.Process):
 		return fmt.Errorf("%s keeps it in another form", f.CopyOf)
 	}
 	return nil
@@ -68,7 +71,7 @@ func (f *fill) checkTarget(part copiedPart) error {
 func (f *fill) copyAll(ctx context.Context) (made map[string]state.Snapshot, err error) {
 	var need int64
 	for _, part := range f.plan.Needed(f.wanted()) {
-		if part.Method != previews.AsFiles || part.Holder.Spec.HostPath != "" {
+		if part.Method != previews.AsFiles || part.IsFromSandbox() || part.Holder.Spec.HostPath != "" {
 			need += f.States.RoomForDrill(ctx, f.snapshots[part.Holder.Service])
 		}
 	}
@@ -106,20 +109,17 @@ func (f *fill) copyAll(ctx context.Context) (made map[string]state.Snapshot, err
 func (f *fill) runSource(ctx context.Context, w verify.Workbench) error {
 	o := drill.NewOrder(f.state, f.CopyOf)
 	for _, r := range f.plan.Sandboxed(f.wanted()) {
-		m, err := f.newMember(ctx, r, nil)
+		m, err := f.newMember(ctx, f.state, r, nil)
 		if err != nil {
 			return f.sourceError(err)
 		}
-		m.After, m.Anonymise = f.plan.Prerequisites(r), f.plan.Commands[r.Service]
+		m.After, m.Anonymise, m.Database = f.plan.Prerequisites(r), f.plan.Commands[r.Service], f.stepInSource(r.Service)
 		if m.Snapshot = f.snapshots[r.Service]; m.Snapshot.ID != "" {
 			m.Keys = f.Deployer.Vault.All(r.CustodyKey())
 		}
 		for _, part := range f.parts {
-			if step := sourceSteps[part.Method]; step != "" && part.Database.Service == r.Service {
-				m.Database = drill.DatabaseStep{Step: step, Engine: part.Database.Engine, Name: part.Name}
-			}
-			if part.Holder.Service == r.Service && (part.Method == previews.AsAnonymisedFiles || part.Method == previews.WithOwnLogins) {
-				m.Yields = part.Name
+			if part.Holder.Service == r.Service && part.IsFromSandbox() {
+				m.Yields, m.Selection = part.Name, selections[part.Method]
 			}
 		}
 		o.Add(m)
@@ -133,7 +133,31 @@ func (f *fill) runSource(ctx context.Context, w verify.Workbench) error {
 	return nil
 }
 
-var sourceSteps = map[previews.Method]drill.Stage{previews.AsDump: drill.Dumping, previews.WithOwnLogins: drill.SettingLogins}
+var (
+	sourceSteps = map[previews.Method]drill.Stage{previews.AsDump: drill.Dumping, previews.WithOwnLogins: drill.Detaching}
+	selections  = map[previews.Method]drill.Selection{previews.AsAnonymisedFiles: drill.WithSQLiteRewritten, previews.AsSQLite: drill.OnlySQLite}
+)
+
+// stepInSource returns what a service does in the source's sandbox, if it is a database server.
+func (f *fill) stepInSource(service string) (step drill.DatabaseStep) {
+	for _, db := range f.plan.Servers(f.wanted()) {
+		if db.Service == service {
+			step = drill.DatabaseStep{Step: drill.Locating, Engine: db.Engine, Name: service}
+		}
+	}
+	if step.Step == "" {
+		return step
+	}
+	for _, part := range f.parts {
+		if step.Volumes = append(step.Volumes, part.Holder.Service); part.Database.Service == service {
+			step.Step = sourceSteps[part.Method]
+		}
+	}
+	return step
+}
+
+// loadedName is the name under which the copy's sandbox hands over a volume of a database that has loaded its dump.
+func loadedName(part copiedPart) string { return part.Name + ".loaded" }
 
 // runDatabasesOfCopy lets the copy's own images create the databases of the parts that have a method, and has those take a step.
 func (f *fill) runDatabasesOfCopy(ctx context.Context, w verify.Workbench, method previews.Method, step drill.Stage) error {
@@ -143,16 +167,22 @@ func (f *fill) runDatabasesOfCopy(ctx context.Context, w verify.Workbench, metho
 		if i >= 0 {
 			return &o.Members[i], nil
 		}
-		m, err := f.newMember(ctx, r, f.Secrets)
+		m, err := f.newMember(ctx, f.state, r, f.Secrets)
 		o.Add(m)
 		return &o.Members[len(o.Members)-1], err
+	}
+	// A database can have files only in a volume whose part says so, because no other is handed over.
+	loaded := map[string]string{} // by the copy's service
+	for _, part := range f.parts {
+		if holder, _ := f.holderOf(part); len(part.Servers) > 0 && step == drill.Loading {
+			loaded[holder.Service] = loadedName(part)
+		}
 	}
 	for _, part := range f.parts {
 		if part.Method != method {
 			continue
 		}
 		o.Timeout += time.Duration(f.snapshots[part.Holder.Service].Size>>20) * time.Second
-		holder, _ := f.holderOf(part)
 		server, _ := f.databaseOf(part)
 		var earlier []string
 		for _, r := range append(f.volumesOf(server), server) {
@@ -161,12 +191,9 @@ func (f *fill) runDatabasesOfCopy(ctx context.Context, w verify.Workbench, metho
 				return err
 			}
 			if r.Service == server.Service {
-				m.After, m.Database = append(m.After, earlier...), drill.DatabaseStep{Step: step, Engine: part.Database.Engine, Name: part.Name}
+				m.After, m.Database = append(m.After, earlier...), drill.DatabaseStep{Step: step, Engine: part.Database.Engine, Name: r.Service, Volumes: state.SortedKeys(loaded)}
 			}
-			earlier = append(earlier, r.Service)
-			if r.Service == holder.Service && step == drill.Loading {
-				m.Yields = part.Name
-			}
+			earlier, m.Yields = append(earlier, r.Service), loaded[r.Service]
 		}
 	}
 	if len(o.Members) == 0 {
@@ -192,21 +219,21 @@ func (f *fill) volumesOf(server state.InstanceSpec) []state.InstanceSpec {
 }
 
 // newMember fetches the packages of an instance, and returns it with its secrets. given has those that State does not have yet.
-func (f *fill) newMember(ctx context.Context, r state.InstanceSpec, given map[string][]byte) (drill.Member, error) {
-	m := drill.NewMember(f.state, r)
+func (n *Restorer) newMember(ctx context.Context, s *state.State, r state.InstanceSpec, given map[string][]byte) (drill.Member, error) {
+	m := drill.NewMember(s, r)
 	for _, tree := range r.Spec.Packages() {
-		if err := f.Deployer.Content.Fetch(ctx, tree); err != nil {
+		if err := n.Deployer.Content.Fetch(ctx, tree); err != nil {
 			return m, err
 		}
 	}
-	keys, err := f.ManagersKeys(f.state.Cluster)
+	keys, err := n.ManagersKeys(s.Cluster)
 	if err != nil {
 		return m, err
 	}
 	stored := r
 	stored.Spec.Secrets = maps.Clone(r.Spec.Secrets)
 	maps.DeleteFunc(stored.Spec.Secrets, func(name string, _ uint64) bool { return given[name] != nil })
-	if m.Secrets, err = secrets.ValuesOf(f.state, keys, stored); err != nil {
+	if m.Secrets, err = secrets.ValuesOf(s, keys, stored); err != nil {
 		return m, err
 	}
 	for name := range r.Spec.Secrets {
@@ -222,23 +249,52 @@ func (f *fill) store(ctx context.Context, w verify.Workbench, part copiedPart) (
 	from, dir := f.snapshots[part.Holder.Service], w.Files(part.Name)
 	snap := state.Snapshot{System: f.System, Service: holder.Service, Container: holder.Container, Type: holder.Spec.Type, Node: f.Cluster.Self, At: time.Now().UTC(),
 		Why: fmt.Sprintf("copied from system %s (%s)", f.CopyOf, part.Method)}
-	isHostPath := part.Holder.Spec.HostPath != "" && part.Method != previews.AsDump && !part.Holder.IsImageServer()
-	if part.Method == previews.AsFiles && !isHostPath {
+	isHostPath := part.Holder.Spec.HostPath != "" && !part.Holder.IsImageServer()
+	var err error
+	switch isOfSnapshot := part.Method == previews.AsFiles && !part.IsFromSandbox(); {
+	case isOfSnapshot && !isHostPath:
 		return f.States.ImportSnapshot(ctx, snap, from, volumes.OwnersFor(holder))
+	case isOfSnapshot:
+		err = f.States.UnpackInto(ctx, from, dir)
+	case !part.IsFromSandbox():
+		isHostPath = false
 	}
-	if part.Method == previews.AsFiles {
-		if err := f.States.UnpackInto(ctx, from, dir); err != nil {
-			return snap, err
-		}
-	}
-	if isHostPath {
+	if err == nil && isHostPath {
 		owners := volumes.OwnersIn(f.state, part.Holder.InstanceSpec)
-		if err := statedir.Reown(dir, func(o statedir.Owner) statedir.Owner {
+		err = statedir.Reown(dir, func(o statedir.Owner) statedir.Owner {
 			return statedir.Owner{UID: owners.InVolume(o.UID), GID: owners.InVolume(o.GID)}
-		}); err != nil {
-			return snap, err
-		}
+		})
 	}
-	snap, err := f.States.ImportDir(ctx, snap, dir)
+	if err == nil {
+		err = addMissingFiles(dir, w.Files(loadedName(part)))
+	}
+	if err == nil {
+		err = os.MkdirAll(dir, 0o755) // the copy has no database that could have written here
+	}
+	if err != nil {
+		return snap, err
+	}
+	snap, err = f.States.ImportDir(ctx, snap, dir)
 	return snap, errors.Join(err, statedir.Remove(dir))
+}
+
+// addMissingFiles moves into dir the files that only from has. Either may be missing. It follows no symbolic link, and nothing else may use the two.
+func addMissingFiles(dir, from string) error {
+	added, err := os.Lstat(from)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	switch present, err := os.Lstat(dir); {
+	case errors.Is(err, fs.ErrNotExist):
+		return os.Rename(from, dir)
+	case err != nil || !present.IsDir() || !added.IsDir():
+		return err
+	}
+	entries, err := os.ReadDir(from)
+	for _, e := range entries {
+		err = errors.Join(err, addMissingFiles(filepath.Join(dir, e.Name()), filepath.Join(from, e.Name())))
+	}
+	return err
 }

@@ -34,16 +34,17 @@ import (
 
 // Restorer restores snapshots and promotes replicas. It also makes the plans that dry runs of these, and of snapshots, show.
 type Restorer struct {
-	Cluster   *cluster.Client
-	Agent     *agent.Agent
-	States    *data.Store
-	Store     *snapshotstore.Store
-	Deployer  *Deployer
-	Snapshots *snapshotter.Snapshotter
-	Collector *gc.Collector
-	Recoverer *recovery.Recoverer
-	Emit      func(api.Event)
-	Log       *slog.Logger
+	Cluster      *cluster.Client
+	Agent        *agent.Agent
+	States       *data.Store
+	Store        *snapshotstore.Store
+	Deployer     *Deployer
+	Snapshots    *snapshotter.Snapshotter
+	Collector    *gc.Collector
+	Recoverer    *recovery.Recoverer
+	ManagersKeys func(state.Cluster) ([][]byte, error)
+	Emit         func(api.Event)
+	Log          *slog.Logger
 }
 
 // startPatience is how long a restore waits for a start to succeed or fail. A service with damaged data starts again and again.

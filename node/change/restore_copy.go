@@ -23,40 +23,55 @@ import (
 
 // Data from another system, a backup or a point in time is first turned into a snapshot of the service, which is then restored.
 
-// PreviewCopySnapshot warns that the copy includes the other system's passwords. The modules of database types reset them after a restore, but an
-// image sets them only when it fills an empty volume.
+// PreviewCopySnapshot says what else the copy would bring along.
 func (n *Restorer) PreviewCopySnapshot(ctx context.Context, req api.CopySnapshotRequest) (api.ActionPlan, error) {
 	s, err := n.Cluster.Read(ctx)
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
 	system := cluster.SystemOf(req.System)
-	source := cmp.Or(req.FromSystem, system)
 	to, err := view.StateInstance(s, system, reconcile.PresentService(s, system, req.Service))
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
-	p := newActionPlan("Copy a snapshot of %s from system %s", to.Service, source)
-	if source == system || to.Container != types.Volume && !to.Spec.Launch.Image {
-		return p.ActionPlan, nil
-	}
-	databases := []string{to.Service}
-	if !to.IsImageServer() {
-		databases, err = rpc.On(ctx, callLoginDatabases, n.Cluster.All, to.Node, to.Key, n.Agent.DatabasesWithLogins)
-	}
-	if err != nil { // the service's node is down, so the warning cannot name the databases
-		p.warnf("if %s has a database, the users and passwords of system %s are copied with the data", to.Service, source)
-	}
-	for _, service := range databases {
-		p.warnf("the database %s gets the users and passwords of system %s along with its data. The passwords of system %s stop working "+
-			"until you set them again in the database, because its image reads them only when its volume is empty", service, source, system)
-	}
-	return p.ActionPlan, nil
+	p := newActionPlan("Copy a snapshot of %s from system %s", to.Service, cmp.Or(req.FromSystem, system))
+	p.Warnings, err = n.describeForeignLogins(ctx, req, []string{to.Service})
+	return p.ActionPlan, err
 }
 
-// CopySnapshot coordinates the steps of copying a snapshot. A node to which a step is forwarded runs only that step.
-func (n *Restorer) CopySnapshot(ctx context.Context, req api.CopySnapshotRequest) (out api.Snapshot, _ error) {
+// describeForeignLogins returns a warning for each database whose logins cannot be kept, because it is not recognised.
+func (n *Restorer) describeForeignLogins(ctx context.Context, req api.CopySnapshotRequest, services []string) (warnings []string, _ error) {
+	_, unrecognised, err := n.restoredServers(ctx, req, services)
+	for _, part := range unrecognised {
+		warnings = append(warnings, fmt.Sprintf("%s has a database (%s) whose logins Isonomia cannot keep, so it gets the users and passwords of system %s",
+			part.Holder.Service, part.Database.FilesOf, req.FromSystem))
+	}
+	return warnings, err
+}
+
+// CopySnapshot copies one snapshot. The copy of another system's database gets the logins of this one.
+func (n *Restorer) CopySnapshot(ctx context.Context, req api.CopySnapshotRequest) (api.Snapshot, error) {
+	if req.Verbatim || access.Node(ctx) != "" {
+		return n.copySnapshot(ctx, req)
+	}
+	servers, _, err := n.restoredServers(ctx, req, []string{req.Service})
+	if err != nil {
+		return api.Snapshot{}, err
+	}
+	req.Verbatim = awaitsLogins(n.Cluster.State(), req, servers)
+	copies := make([]api.Snapshot, 1)
+	if copies[0], err = n.copySnapshot(ctx, req); err == nil {
+		err = n.keepLogins(ctx, req, servers, copies)
+	}
+	return copies[0], err
+}
+
+// copySnapshot coordinates the steps of copying a snapshot. A node to which a step is forwarded runs only that step.
+func (n *Restorer) copySnapshot(ctx context.Context, req api.CopySnapshotRequest) (out api.Snapshot, _ error) {
 	s, err := n.Cluster.Read(ctx)
+	if err == nil {
+		err = checkNotIntoCopy(s, req.System, req.FromSystem)
+	}
 	elsewhere, timed := req.FromBackup != "" || req.FromSystem != "" && req.FromSystem != req.System, !req.At.IsZero()
 	switch {
 	case err != nil:
@@ -95,7 +110,7 @@ func (n *Restorer) CopySnapshot(ctx context.Context, req api.CopySnapshotRequest
 	if isOfServer := out.Service != to.Service || isVolume && out.Stray; err != nil || !isOfServer {
 		return out, err
 	}
-	return n.CopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: to.Service, FromCarrier: out.Generation})
+	return n.copySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: to.Service, FromCarrier: out.Generation})
 }
 
 // archiveNewestWAL archives the source's newest WAL if the requested time needs it. It also does so before a server is restored to an earlier time, so
@@ -130,6 +145,9 @@ func (n *Restorer) copySnapshotLocally(ctx context.Context, to state.Instance, r
 	snap, err := n.Recoverer.Copy(ctx, s, to.InstanceSpec, req)
 	if err == nil && !req.At.IsZero() {
 		snap, err = n.States.WithTarget(ctx, snap, req.At)
+	}
+	if req.Verbatim && !snap.Stray {
+		snap.Stray, snap.Archive.Target = true, snap.At // the time lets it expire
 	}
 	if err == nil {
 		snap, _, err = n.Agent.Catalogue.Add(ctx, snap, true)
@@ -175,14 +193,8 @@ func (n *Restorer) CopyForRestore(ctx context.Context, s *state.State, req api.W
 	if !req.DryRun {
 		return n.copySnapshots(ctx, status, req.CopySnapshotRequest, out)
 	}
-	for _, req.Service = range out.Services {
-		shown, err := n.PreviewCopySnapshot(ctx, req.CopySnapshotRequest)
-		if code := api.CodeOf(err); err != nil && code != api.CodeNotFound && code != api.CodeConflict { // the copy itself will report these two
-			return out, err
-		}
-		out.Warnings = append(out.Warnings, shown.Warnings...)
-	}
-	return out, nil
+	out.Warnings, err = n.describeForeignLogins(ctx, req.CopySnapshotRequest, out.Services)
+	return out, err
 }
 
 // copySnapshots copies all source snapshots into this system before anything is restored, and adds the requests that restore the copies to out. With
@@ -194,39 +206,57 @@ func (n *Restorer) copySnapshots(ctx context.Context, status api.Status, req api
 			servers[in.Service] = in.Carrier
 		}
 	}
-	var copied api.Stores
+	withLogins, _, err := n.restoredServers(ctx, req, out.Services)
+	if err != nil {
+		return out, err
+	}
+	var copies []api.Snapshot
 	req.WholeSystem = req.WholeSystem || len(out.Services) > 1
 	serversFirst := func(a, b string) int { return cmp.Compare(servers[a], servers[b]) }
 	for _, req.Service = range slices.SortedStableFunc(slices.Values(out.Services), serversFirst) {
-		if server := servers[req.Service]; slices.Contains(copied.Services(), server) {
+		if server := servers[req.Service]; slices.ContainsFunc(copies, func(x api.Snapshot) bool { return x.Service == server }) {
 			out.Notes = append(out.Notes, fmt.Sprintf("The data of %s is restored as part of the data of %s.", req.Service, server))
 			continue
 		}
-		var snap api.Snapshot
-		switch snap, err = n.CopySnapshot(ctx, req); {
+		req.Verbatim = awaitsLogins(n.Cluster.State(), req, withLogins)
+		switch snap, err := n.copySnapshot(ctx, req); {
 		case err == nil:
-			copied = append(copied, api.Store{Service: snap.Service, Generation: snap.Generation})
-			out.HasHostPaths = out.HasHostPaths || n.Cluster.Raft.State().Policy(req.System, snap.Service).HostPath != ""
-			out.Notes = append(out.Notes, fmt.Sprintf("Copied the data to this system as snapshot %d of %s (%s).", snap.Generation, snap.Service, snap.Why))
+			copies = append(copies, snap)
 		case api.CodeOf(err) == api.CodeNotFound && cluster.AsError(err).Where == req.Service:
 			out.Notes = append(out.Notes, fmt.Sprintf("%s keeps its data: %s.", req.Service, cluster.AsError(err).Message))
 		default:
-			return out, afterCopies(err, copied)
+			return out, afterCopies(err, copies)
 		}
 	}
-	if len(copied) > 0 {
+	if err := n.keepLogins(ctx, req, withLogins, copies); err != nil {
+		return out, afterCopies(err, copies)
+	}
+	var copied api.Stores
+	var notes []string
+	for _, snap := range copies {
+		copied = append(copied, api.Store{Service: snap.Service, Generation: snap.Generation})
+		out.HasHostPaths = out.HasHostPaths || n.Cluster.Raft.State().Policy(req.System, snap.Service).HostPath != ""
+		notes = append(notes, fmt.Sprintf("Copied the data to this system as snapshot %d of %s (%s).", snap.Generation, snap.Service, snap.Why))
+	}
+	if out.Notes = append(notes, out.Notes...); len(copied) > 0 {
 		out.Restores, err = n.groupRestores(ctx, req.System, copied)
 	}
-	return out, afterCopies(err, copied)
+	return out, afterCopies(err, copies)
 }
 
 // afterCopies adds to an error which services have got a copy, because a later restore would choose that as their newest snapshot.
-func afterCopies(err error, copied api.Stores) error {
-	if err == nil || len(copied) == 0 {
+func afterCopies(err error, copies []api.Snapshot) error {
+	var services []string
+	for _, snap := range copies {
+		if !snap.Stray {
+			services = append(services, snap.Service)
+		}
+	}
+	if err == nil || len(services) == 0 {
 		return err
 	}
 	e := *cluster.AsError(err)
-	e.Message += "; nothing was restored, but the copy is now the newest snapshot of " + strings.Join(copied.Services(), ", ")
+	e.Message += "; nothing was restored, but the copy is now the newest snapshot of " + strings.Join(services, ", ")
 	return &e
 }
 

@@ -41,6 +41,9 @@ func (n *Restorer) restorePath(ctx context.Context, req api.RestorePathRequest) 
 	if err != nil {
 		return out, err
 	}
+	if err := checkNotIntoCopy(s, req.System, req.FromSystem); err != nil {
+		return out, err
+	}
 	r, err := view.RefusalAsAPI(reconcile.PathRestoreTarget(s, req.System, reconcile.PresentService(s, req.System, req.Service)))
 	if err != nil {
 		return out, err
