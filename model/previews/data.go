@@ -149,7 +149,7 @@ func partsOf(s *state.State, system string, databases map[string][]Database) (pa
 }
 
 func (part Part) isWrittenBy(r state.InstanceSpec) bool {
-	return r.Service == part.Holder.Service || r.WritesTo(part.Holder.InstanceSpec)
+	return r.Service == part.Holder.Service && r.Spec.Type != types.Volume || r.WritesTo(part.Holder.InstanceSpec)
 }
 
 func (p Plan) isDumped(db Database) bool {
