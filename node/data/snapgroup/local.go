@@ -275,6 +275,9 @@ func (c *localGroup) renewWarmCopy(ctx context.Context, x *groupStore) (err erro
 func (c *localGroup) chooseCaptureMethod(ctx context.Context, s *state.State, x *groupStore) captureMethod {
 	r := x.instance
 	if snapshots.IsArchiving(r) {
+		if c.hasSingleStore() { // it shares its moment with nothing, and its archiver was not reserved
+			return captureSeparately
+		}
 		return captureByWALPosition
 	}
 	_, freezes := c.manager.cfg.Writers(s, r)
