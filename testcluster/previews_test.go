@@ -39,7 +39,7 @@ const (
 	rawMail         = "ann@real.test"
 	showPreviewData = `psql -Atc 'TABLE users'; ls /uploads`
 	// showSettings prints whether the system's own script has set one setting, and whether two others are as in the source.
-	showSettings   = `psql -Atc "SELECT current_setting('app.jwt_secret') = '$PGPASSWORD', current_setting('app.api_key') = 'live', current_setting('app.token_ttl') = '60'"`
+	showSettings   = `psql -Atc "SELECT current_setting('app.jwt_secret') = '$PGPASSWORD', current_setting('app.api_key', true) IS NOT DISTINCT FROM 'live', current_setting('app.token_ttl') = '60'"`
 	goodAnonymiser = `anonymise: "psql -c \"UPDATE users SET mail = 'nobody'\"; rm /uploads/passport"`
 )
 
@@ -69,6 +69,9 @@ func TestPreviews_Long(t *testing.T) {
 	says(t, up(preview, "", "--copy-of", "shop", "--env-file", shop.dir+"/same.env"), ExitFailed, "a password or key of shop, in DB_PASSWORD")
 	deployed(t, up(preview, "", "--copy-of", "shop", "--ttl", "1h"))
 	preview.prints("web", showSettings, "t|f|t")
+	preview.prints("web", showPreviewData+`; PGPASSWORD=hush-hush psql -l 2>/dev/null || echo refused`, rawMail+" passport photo refused")
+	preview.prints("web", `psql -qc "DELETE FROM users"`, "")
+	deployed(t, preview.cli("restore", "--from-system", "shop", "--yes"))
 	preview.prints("web", showPreviewData+`; PGPASSWORD=hush-hush psql -l 2>/dev/null || echo refused`, rawMail+" passport photo refused")
 	deployed(t, preview.cli("down", "--volumes", "--yes"))
 	succeeded(t, checkErased(t, c, preview.system))
@@ -105,6 +108,7 @@ func TestPreviews_Long(t *testing.T) {
 		}
 		return nil
 	}))
+	says(t, preview.cli("restore", "--from-system", "shop", "--yes"), ExitFailed, "only anonymised data")
 	says(t, asCI("secret show --system shop DB_PASSWORD --reveal"), ExitFailed, "refused")
 	deployed(t, asCI(makePreview))
 	preview.prints("web", showPreviewData, "nobody tester photo")

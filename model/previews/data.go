@@ -57,8 +57,6 @@ type Part struct {
 	Why     string // what it does not get, or gets that may surprise, and how to change that
 	Refusal string // why a copy that wants it cannot be made
 	IsQueue bool
-	// MayBeCode says that it is a mounted path of the project for which the model chooses nothing, and to which no container is known to have written.
-	MayBeCode bool
 }
 
 func (part Part) hasUnrecognisedDatabase() bool {
@@ -111,7 +109,6 @@ func PlanCopy(s *state.State, system string, m *config.Model, databases map[stri
 	}
 	for i := range p.Parts {
 		part, choice := &p.Parts[i], choiceFor(p.Parts[i])
-		part.MayBeCode = choice == "" && part.Database == Database{} && s.IsUnchangedMount(part.Holder.CustodyKey())
 		part.IsQueue = part.Database.Engine == state.EngineRedis || p.isQueue(part.Holder)
 		part.Method, part.Why = p.methodFor(*part, choice)
 		part.Refusal = p.refusalOf(*part, choice)
@@ -221,6 +218,19 @@ func (p Plan) refusalOf(part Part, choice config.InPreviews) string {
 		return fmt.Sprintf("%s has the files of a database (%s) that no service is known to run, and those keep the passwords and the deleted rows of %s. "+
 			"If it is PostgreSQL, MariaDB or MySQL, deploy %[3]s with x-isonomia: {database: postgresql} or {database: mysql} on its service. "+
 			"Otherwise write x-isonomia: {in_previews: empty} %s, or unchanged to give the copies those passwords", part.Name, part.Database.FilesOf, p.system, p.whereToChoose(part))
+	}
+	return ""
+}
+
+// WhyNotRestored says why a copy may not get the exact data of one of the services, or returns "".
+func (p Plan) WhyNotRestored(services []string) string {
+	if len(p.anonymise) > 0 {
+		return "it gets only anonymised data"
+	}
+	for _, part := range p.Parts {
+		if part.Method == LeftEmpty && (slices.Contains(services, part.Name) || slices.Contains(services, part.Holder.Service)) {
+			return fmt.Sprintf("it gets no data of %s, because %s", part.Name, strings.TrimSuffix(part.Why, "."))
+		}
 	}
 	return ""
 }

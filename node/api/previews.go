@@ -58,8 +58,6 @@ type CopiedVolume struct {
 	Method     string `json:"method"`
 	Why        string `json:"why,omitempty"` // what it does not get, or gets that may surprise, and how to change that
 	IsDatabase bool   `json:"is_database,omitempty"`
-	// MayBeCode says that the source mounts a path of its project here, to which no container is known to have written.
-	MayBeCode bool `json:"may_be_code,omitempty"`
 }
 
 // IsFilled reports whether the volume gets data.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/locks"
+	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/previews"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/timelines"
@@ -66,17 +67,8 @@ func (n *Previews) planCopy(ctx context.Context, s *state.State, req api.CopyPla
 		return p, nil, &api.Error{Code: api.CodeDenied, Hint: api.DeployAnonymiserHint(req.CopyOf),
 			Message: fmt.Sprintf("refused: the deployment of %s has no anonymiser, and %s, who may use %s, must not see its raw data", req.CopyOf, cmp.Or(limited, "a user"), req.System)}
 	}
-	if in, _ := s.Intent(req.CopyOf, s.Systems.At(req.CopyOf).Intent); len(in.Source.Files) == 0 {
-		return p, nil, &api.Error{Code: api.CodeConflict, Message: req.CopyOf + " is not running, so its data cannot be copied", Hint: "Deploy it first."}
-	}
-	databases := map[string][]previews.Database{}
-	for _, r := range previews.Stores(s, req.CopyOf) {
-		if databases[r.Key], err = rpc.On(ctx, callDatabases, n.Cluster.Up, r.Node, r.Key, n.Agent.DatabasesIn); err != nil {
-			return p, nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the data of %s cannot be copied now, because of its node %s: %v", req.CopyOf, s.NodeName(r.Node), err)}
-		}
-	}
-	if p, err = previews.PlanCopy(s, req.CopyOf, m, databases); err != nil {
-		return p, nil, &api.Error{Code: api.CodeConflict, Message: err.Error()}
+	if p, err = n.planData(ctx, s, req.CopyOf, m); err != nil {
+		return p, nil, err
 	}
 	for _, v := range wanted {
 		i := slices.IndexFunc(p.Parts, func(part previews.Part) bool {
@@ -95,6 +87,49 @@ func (n *Previews) planCopy(ctx context.Context, s *state.State, req api.CopyPla
 		}
 	}
 	return p, parts, nil
+}
+
+// planData says what any copy gets of a source, whose model is m.
+func (n *Restorer) planData(ctx context.Context, s *state.State, source string, m *config.Model) (p previews.Plan, err error) {
+	if in, _ := s.Intent(source, s.Systems.At(source).Intent); len(in.Source.Files) == 0 {
+		return p, &api.Error{Code: api.CodeConflict, Message: source + " is not running, so its data cannot be copied", Hint: "Deploy it first."}
+	}
+	databases := map[string][]previews.Database{}
+	for _, r := range previews.Stores(s, source) {
+		if databases[r.Key], err = rpc.On(ctx, callDatabases, n.Cluster.Up, r.Node, r.Key, n.Agent.DatabasesIn); err != nil {
+			return p, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the data of %s cannot be copied now, because of its node %s: %v", source, s.NodeName(r.Node), err)}
+		}
+	}
+	if p, err = previews.PlanCopy(s, source, m, databases); err != nil {
+		return p, &api.Error{Code: api.CodeConflict, Message: err.Error()}
+	}
+	return p, nil
+}
+
+// checkRestoreIntoCopy applies the rules of a copy to the data that a restore would bring from another system.
+func (n *Restorer) checkRestoreIntoCopy(ctx context.Context, s *state.State, system, from string, services ...string) error {
+	system = cluster.SystemOf(system)
+	source := s.Previews.At(system).CopyOf
+	if source == "" || !isFromOtherSystem(system, from) {
+		return nil
+	}
+	m, err := sourceModel(s, source)
+	if err != nil {
+		return err
+	}
+	p, err := n.planData(ctx, s, source, m)
+	if err != nil {
+		return err
+	}
+	why := p.WhyNotRestored(services)
+	if limited := previews.WhoMustNotSeeRawData(s, system, from); why == "" && limited != "" {
+		why = limited + ", who may use it, must not see the raw data of " + from
+	}
+	if why == "" {
+		return nil
+	}
+	return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("nothing was changed: %s is a copy of %s, and %s", system, source, view.Prepare(s, source, why)),
+		Hint: fmt.Sprintf("To get fresh data, run isonomia down --volumes --system %s, and then isonomia up --system %[1]s --copy-of %s.", system, source)}
 }
 
 // sourceDeploymentPatience is how long a copy waits for a deployment of its source, during which the data may be half migrated.
@@ -133,7 +168,7 @@ func (n *Previews) PlanCopy(ctx context.Context, req api.CopyPlanRequest, mayRea
 	out.Anonymised = len(p.Commands) > 0
 	for _, part := range parts {
 		out.Volumes = append(out.Volumes, api.CopiedVolume{CopyVolume: part.target, Method: string(part.Method), Why: view.Prepare(s, req.CopyOf, part.Why),
-			IsDatabase: part.Database.Service != "", MayBeCode: part.MayBeCode})
+			IsDatabase: part.Database.Service != ""})
 	}
 	return out, err
 }

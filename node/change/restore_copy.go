@@ -70,7 +70,7 @@ func (n *Restorer) CopySnapshot(ctx context.Context, req api.CopySnapshotRequest
 func (n *Restorer) copySnapshot(ctx context.Context, req api.CopySnapshotRequest) (out api.Snapshot, _ error) {
 	s, err := n.Cluster.Read(ctx)
 	if err == nil {
-		err = checkNotIntoCopy(s, req.System, req.FromSystem)
+		err = n.checkRestoreIntoCopy(ctx, s, req.System, req.FromSystem, req.Service)
 	}
 	elsewhere, timed := req.FromBackup != "" || req.FromSystem != "" && req.FromSystem != req.System, !req.At.IsZero()
 	switch {

@@ -39,18 +39,6 @@ func isFromOtherSystem(system, from string) bool {
 	return from != "" && from != cluster.SystemOf(system)
 }
 
-// checkNotIntoCopy refuses data of another system for a copy, whose users may be meant to have no raw data, queues or secrets of it.
-func checkNotIntoCopy(s *state.State, system, from string) error {
-	system = cluster.SystemOf(system)
-	source := s.Previews.At(system).CopyOf
-	if source == "" || !isFromOtherSystem(system, from) {
-		return nil
-	}
-	return &api.Error{Code: api.CodeConflict,
-		Message: fmt.Sprintf("nothing was changed: %s is a copy of %s, and a restore would give it the raw data of %s", system, source, from),
-		Hint:    fmt.Sprintf("To get fresh data, run isonomia down --volumes --system %s, and then isonomia up --system %[1]s --copy-of %s.", system, source)}
-}
-
 // restoredServers returns what previews.RestoredServers does, or nothing for a restore of the system's own data.
 func (n *Restorer) restoredServers(ctx context.Context, req api.CopySnapshotRequest, services []string) ([]previews.RestoredServer, []previews.Part, error) {
 	system := cluster.SystemOf(req.System)
@@ -59,7 +47,7 @@ func (n *Restorer) restoredServers(ctx context.Context, req api.CopySnapshotRequ
 	}
 	s, err := n.Cluster.Read(ctx)
 	if err == nil {
-		err = checkNotIntoCopy(s, system, req.FromSystem)
+		err = n.checkRestoreIntoCopy(ctx, s, system, req.FromSystem, services...)
 	}
 	if err != nil {
 		return nil, nil, err

@@ -41,7 +41,7 @@ func (n *Restorer) restorePath(ctx context.Context, req api.RestorePathRequest) 
 	if err != nil {
 		return out, err
 	}
-	if err := checkNotIntoCopy(s, req.System, req.FromSystem); err != nil {
+	if err := n.checkRestoreIntoCopy(ctx, s, req.System, req.FromSystem, req.Service); err != nil {
 		return out, err
 	}
 	r, err := view.RefusalAsAPI(reconcile.PathRestoreTarget(s, req.System, reconcile.PresentService(s, req.System, req.Service)))

@@ -55,6 +55,9 @@ func (p *preparation) planCopy(ctx context.Context) error {
 			continue
 		case v.IsFilled():
 			p.copied, filled = append(p.copied, v.CopyVolume), append(filled, name)
+			if v.Why != "" {
+				p.change.Notes = append(p.change.Notes, fmt.Sprintf("%s gets the %s of %s; %s", name, v.Method, p.CopyOf, v.Why))
+			}
 		default:
 			p.change.Notes = append(p.change.Notes, fmt.Sprintf("%s gets no data of %s, because %s", name, p.CopyOf, v.Why))
 		}
