@@ -215,6 +215,7 @@ func (s step) changeServices(before world, c Command) (all []world) {
 		switch {
 		case !w.deployed.has(service):
 			w.runs[service] = no
+		case s.language == HCL && c.Verb == Restart && c.Service == "": // it acts on the processes that run, and the others stay stopped
 		case c.Verb == Up && c.names(service) && c.File.has(service), c.Verb == Restart && c.names(service):
 			w.runs[service] = yes
 		case c.Verb == Stop && c.names(service):
