@@ -83,3 +83,30 @@ func TestRollbackWithStateOutlastsAShortHistory(t *testing.T) {
 		t.Errorf("a rollback leads to deployment %d, and restores %v", target.Number, s.checkedReturns(target))
 	}
 }
+
+// A mounted directory's package can differ from the recorded one, after a rollback for example, although no instance changes.
+func TestUpThatOnlyStartsAServiceIsNoUpdate(t *testing.T) {
+	t.Parallel()
+	c := modeltest.NewCluster(t, 1)
+	c.Announce(state.AttrImages, "yes", "n1")
+	text := imageService("web", "")
+	deploy := func(id, image, listing string, halts func() []state.Halt) {
+		packages := map[string]string{"web": image, "files": listing}
+		m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text), Packages: packages}.Run()
+		if diags.HasErrors() {
+			t.Fatal(diags)
+		}
+		m.OfCompose = true
+		p := diff.Diff(c.S, "default", m)
+		p.Halts = halts()
+		c.Must(p.Commands(diff.Draft{ID: id, Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: packages})...)
+		c.Settle()
+	}
+	none := func() []state.Halt { return nil }
+	deploy("first", "one", "a", none)
+	deploy("update", "two", "a", none)
+	deploy("start", "two", "b", func() []state.Halt { return []state.Halt{{Instance: c.Instance("web").Key}} })
+	if target := c.S.RollbackIntent("default"); target != 1 {
+		t.Errorf("a rollback leads to deployment %d, and not to the one before the update", target)
+	}
+}

@@ -211,7 +211,7 @@ type Begin struct {
 	ForOneOff  bool `cbor:"34,keyasint,omitempty" json:",omitempty"`
 	// AcceptsExits is that of the new intent. Since Version 25.
 	AcceptsExits bool `cbor:"35,keyasint,omitempty" json:",omitempty"`
-	// ChangesNothing says that new Compose files leave all services and sites as they are. Since Version 26.
+	// ChangesNothing says that new Compose files at most start or stop the services as they are defined. Since Version 26.
 	ChangesNothing bool `cbor:"100,keyasint,omitempty" json:",omitempty"`
 	// Task is the deletion that follows an undeploy. Since Version 26.
 	Task *Task `cbor:"102,keyasint,omitempty" json:",omitempty"`

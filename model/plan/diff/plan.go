@@ -107,6 +107,12 @@ func (p Plan) KeepsServices() bool {
 	return len(p.Added)+len(p.Gone)+len(p.Retry)+len(p.Order)+len(p.Halts)+len(p.Demands)+len(p.StopRules)+len(p.Rewires)+len(p.Reloads)+len(p.Reserve)+len(p.Release)+len(p.Policies)+len(p.Returns) == 0
 }
 
+// keepsDefinitions reports whether the plan at most starts and stops the instances that exist. A rollback has nothing to undo after it.
+func (p Plan) keepsDefinitions() bool {
+	p.Retry, p.Halts, p.Demands = nil, nil, nil
+	return p.Empty()
+}
+
 // instanceSpecsByKey has the instances of a generation by their keys. Its values must not be changed.
 type instanceSpecsByKey map[string]*state.InstanceSpec
 
@@ -572,7 +578,7 @@ func (p Plan) Commands(pr Draft) []state.Command {
 	s.addPlanChanges(p)
 	s.addIngressChanges(p)
 	if pr.Kind == state.KindDeploy || pr.Kind == state.KindRollback {
-		begin.ChangesNothing = p.Empty() && p.isProjectAfterUpgrade
+		begin.ChangesNothing = p.keepsDefinitions() && p.isProjectAfterUpgrade
 		s.addEndangered(p.Endangered, pr.Kind == state.KindDeploy && !pr.NoSnapshot)
 	}
 	for _, name := range state.SortedKeys(pr.Source.Files) {
