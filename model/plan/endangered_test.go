@@ -84,29 +84,35 @@ func TestRollbackWithStateOutlastsAShortHistory(t *testing.T) {
 	}
 }
 
-// A mounted directory's package can differ from the recorded one, after a rollback for example, although no instance changes.
 func TestUpThatOnlyStartsAServiceIsNoUpdate(t *testing.T) {
 	t.Parallel()
-	c := modeltest.NewCluster(t, 1)
-	c.Announce(state.AttrImages, "yes", "n1")
-	text := imageService("web", "")
-	deploy := func(id, image, listing string, halts func() []state.Halt) {
-		packages := map[string]string{"web": image, "files": listing}
-		m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text), Packages: packages}.Run()
-		if diags.HasErrors() {
-			t.Fatal(diags)
+	for name, row := range map[string]struct{ comment, unusedSecret string }{
+		"after an edit of a comment":                {comment: "# new\n"},
+		"after the deletion of a secret not in use": {unusedSecret: "left"},
+	} {
+		c := modeltest.NewCluster(t, 1)
+		c.Announce(state.AttrImages, "yes", "n1")
+		deploy := func(id, image, comment string, halts ...state.Halt) {
+			text, packages := comment+imageService("web", ""), map[string]string{"web": image}
+			m, diags := plan.Compose{State: c.S, System: "default", Model: modeltest.Parse(t, text), Packages: packages}.Run()
+			if diags.HasErrors() {
+				t.Fatal(diags)
+			}
+			m.OfCompose = true
+			p, source := diff.Diff(c.S, "default", m), modeltest.Source(text)
+			p.Halts, source.Format.Language = halts, state.LanguageCompose
+			c.Must(p.Commands(diff.Draft{ID: id, Kind: state.KindDeploy, Source: source, Packages: packages})...)
+			c.Settle()
 		}
-		m.OfCompose = true
-		p := diff.Diff(c.S, "default", m)
-		p.Halts = halts()
-		c.Must(p.Commands(diff.Draft{ID: id, Kind: state.KindDeploy, Source: modeltest.Source(text), Packages: packages})...)
-		c.Settle()
-	}
-	none := func() []state.Halt { return nil }
-	deploy("first", "one", "a", none)
-	deploy("update", "two", "a", none)
-	deploy("start", "two", "b", func() []state.Halt { return []state.Halt{{Instance: c.Instance("web").Key}} })
-	if target := c.S.RollbackIntent("default"); target != 1 {
-		t.Errorf("a rollback leads to deployment %d, and not to the one before the update", target)
+		deploy("first", "one", "")
+		if row.unusedSecret != "" {
+			c.Must(nextSecret(c.S, row.unusedSecret))
+		}
+		deploy("update", "two", "")
+		c.S.Secrets = c.S.Secrets.Delete(state.SecretKey("default", row.unusedSecret))
+		deploy("start", "two", row.comment, state.Halt{Instance: c.Instance("web").Key})
+		if target := c.S.RollbackIntent("default"); target != 1 {
+			t.Errorf("%s, a rollback leads to deployment %d, and not to the one before the update", name, target)
+		}
 	}
 }

@@ -40,7 +40,10 @@ func withPurpose(s *State, in Intent, settled uint64, setsSecrets, changesNothin
 	ran, _ := s.Intent(in.System, s.lastThatRan(in.System, previous.Number))
 	isSame := maps.EqualFunc(in.Source.Files, ran.Source.Files, bytes.Equal) && maps.Equal(in.Packages, ran.Packages) &&
 		slices.Equal(in.Excluded, ran.Excluded) && maps.Equal(in.Scaled, ran.Scaled)
-	isSame = (isSame || changesNothing) && !setsSecrets && maps.Equal(in.Secrets, ran.Secrets)
+	isSame = (isSame || changesNothing) && !setsSecrets
+	for name, version := range in.Secrets { // ran may have more: a rollback lists the secrets of the failed deployment, and deletes them at its end
+		isSame = isSame && ran.Secrets[name] == version
+	}
 	switch in.Undo = previous.Undo; {
 	case in.Kind != KindDeploy && deploysNothing(s, in):
 		in.Purpose, in.Undo = PurposeDown, ran.Number
