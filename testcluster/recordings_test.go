@@ -3,6 +3,7 @@
 package testcluster
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -49,6 +50,9 @@ func (r *recording) checkNode() {
 	runHere(t, "cp", "-aT", r.path("data"), n.DataDir())
 	if r.hasProjectAndRemote() {
 		r.attachRemote(s.c)
+	}
+	if r.hasHostPaths() { // on any other disk than that of the recording, a restore would refuse to replace these files
+		succeeded(t, os.RemoveAll(n.HostPath("/srv/photos")))
 	}
 	n.Start(WithJoin())
 	s.holds("a b c")
@@ -119,7 +123,7 @@ func (r *recording) galleryHolds(n *Node) {
 	p.prints("web", "cat /conf/kept /conf/changed /photos/a; stat -c %u /photos/a", "first own photo 33")
 }
 
-// checkGallery restores the host path, which is not part of the recording. Only the stored listing tells which mounted file a container has changed.
+// checkGallery restores the host path from the release's snapshot. Only the stored listing tells which mounted file a container has changed.
 func (r *recording) checkGallery(n *Node) {
 	p := r.gallery(n)
 	whenIdle(r.t, n, "restore", "--system", p.system, "--yes", "/srv/photos")
