@@ -82,7 +82,7 @@ func (f *fill) copyAll(ctx context.Context) (made map[string]state.Snapshot, err
 			f.tell(api.FillEvent{Step: view.Prepare(f.state, f.CopyOf, step)})
 		}
 	}
-	err = f.Agent.Verifier.WithWorkbench(ctx, need, tell, func(ctx context.Context, w verify.Workbench) error {
+	err = f.Agent.Verifier.WithWorkbench(ctx, need, f.Deployer.Content.Unpacked(), tell, func(ctx context.Context, w verify.Workbench) error {
 		if err := f.runDatabasesOfCopy(ctx, w, previews.WithOwnLogins, drill.SavingLogins); err != nil {
 			return err
 		}

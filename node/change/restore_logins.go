@@ -130,7 +130,7 @@ func (n *Restorer) keepLoginsHere(ctx context.Context, order loginsOrder) (made 
 	for _, service := range order.Stores {
 		need += max(n.States.RoomForDrill(ctx, run.own[service]), n.States.RoomForDrill(ctx, run.copies[service]))
 	}
-	err = n.Agent.Verifier.WithWorkbench(ctx, need, func(drill.Message) {}, func(ctx context.Context, w verify.Workbench) (err error) {
+	err = n.Agent.Verifier.WithWorkbench(ctx, need, n.Deployer.Content.Unpacked(), func(drill.Message) {}, func(ctx context.Context, w verify.Workbench) (err error) {
 		made, err = run.replaceLogins(ctx, w)
 		return err
 	})

@@ -51,22 +51,40 @@ type Store struct {
 // Unpack atomically extracts a package to disk. owners matters only for a layered image; a second call can add the other ownership mode. Calls for
 // one package must not overlap.
 func (s *Store) Unpack(ctx context.Context, id tree.ID, owners Owners) error {
-	dir := filepath.Join(s.Dir, id.String())
+	if hasLayers, err := s.UnpackImageFor(ctx, s.Dir, id, owners); hasLayers || err != nil {
+		return err
+	}
+	return s.unpackFlatPackage(ctx, id, filepath.Join(s.Dir, id.String()))
+}
+
+// UnpackImageFor unpacks the layers of an image into this store, and lists them in the directory of a store, which may be another one. That one must
+// see this store's LayersIn as its own, during HoldLayers. It does nothing with a package that has no layers.
+func (s *Store) UnpackImageFor(ctx context.Context, packages string, id tree.ID, owners Owners) (hasLayers bool, err error) {
+	dir := filepath.Join(packages, id.String())
 	if _, err := readLayerList(dir, owners); err == nil {
-		return nil
+		return true, nil
 	}
 	pkg, err := s.Objects.PackageFS(ctx, id)
 	if err != nil {
-		return err
+		return false, err
 	}
 	if _, err := fs.Stat(pkg, layer.Dir); errors.Is(err, fs.ErrNotExist) {
-		return s.unpackFlatPackage(ctx, id, dir)
+		return false, nil
 	}
 	if err := s.unpackImage(pkg, dir, owners); err != nil {
-		return fmt.Errorf("unpack the image: %w", err)
+		return true, fmt.Errorf("unpack the image: %w", err)
 	}
-	return nil
+	return true, nil
 }
+
+// HoldLayers keeps Collect from deleting any layer until release is called.
+func (s *Store) HoldLayers() (release func()) {
+	s.unlisted.RLock()
+	return s.unlisted.RUnlock
+}
+
+// LayersIn returns the directory of the layers of a store.
+func LayersIn(packages string) string { return filepath.Join(packages, layersDir) }
 
 func (s *Store) unpackFlatPackage(ctx context.Context, id tree.ID, dir string) error {
 	if _, err := os.Lstat(dir); err != nil && s.Room != nil {
@@ -85,8 +103,7 @@ func (s *Store) unpackImage(pkg fs.FS, dir string, owners Owners) error {
 	if err != nil {
 		return err
 	}
-	s.unlisted.RLock()
-	defer s.unlisted.RUnlock()
+	defer s.HoldLayers()()
 	names, err := s.unpackLayers(pkg, c.Layers, owners)
 	if err != nil {
 		return err

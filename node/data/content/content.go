@@ -152,6 +152,9 @@ func (c *Store) unpack(ctx context.Context, pkg string, more ...rootfs.Owners) e
 	return nil
 }
 
+// Unpacked returns the store of this node's unpacked packages.
+func (c *Store) Unpacked() *rootfs.Store { return c.unpacked }
+
 // path returns where a package is laid out.
 func (c *Store) path(pkg string) string { return filepath.Join(c.cfg.Dir, pkg) }
 

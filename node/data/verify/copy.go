@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/activate/modules/statedir"
 	"github.com/isonomia-mesh/isonomia/model/health"
@@ -20,13 +21,14 @@ import (
 
 // Workbench is the directory in which the copy of a system is made. Its sandboxes run one after the other, and pass on only what their orders name.
 type Workbench struct {
-	cfg  Config
-	tell func(drill.Message)
+	cfg    Config
+	images *rootfs.Store // the node's, whose layers the sandboxes share
+	tell   func(drill.Message)
 }
 
 // WithWorkbench waits until no other copy is being made on this node, calls use, and deletes all files. need is the disk space that they take.
-func (v *Verifier) WithWorkbench(ctx context.Context, need int64, tell func(drill.Message), use func(context.Context, Workbench) error) error {
-	w := Workbench{cfg: v.cfg, tell: tell}
+func (v *Verifier) WithWorkbench(ctx context.Context, need int64, images *rootfs.Store, tell func(drill.Message), use func(context.Context, Workbench) error) error {
+	w := Workbench{cfg: v.cfg, images: images, tell: tell}
 	w.cfg.Scratch = v.copying
 	err := context.Canceled
 	v.copying.Use(ctx, func() {
@@ -38,6 +40,7 @@ func (v *Verifier) WithWorkbench(ctx context.Context, need int64, tell func(dril
 			return
 		}
 		v.cfg.States.MakeRoomForTest(ctx, stage, need)
+		defer images.HoldLayers()()
 		err = stage.Try(ctx, need, func(ctx context.Context) error { return use(ctx, w) })
 	})
 	return err
@@ -59,7 +62,10 @@ func (w Workbench) Run(ctx context.Context, o drill.Order) (err error) {
 	}
 	subject := o.Subject().Spec
 	lack := w.cfg.Chores.Run(ctx, health.Consumer{Work: health.DrillWork, System: subject.System, Service: subject.Service}, func(ctx context.Context) bool {
-		if err = d.fetchSnapshotsAndPackages(ctx, func(string) snapshotstore.Source { return localStoreSource{w.cfg.Objects} }); err == nil {
+		if err = d.borrowImages(ctx, w.images); err == nil {
+			err = d.fetchSnapshotsAndPackages(ctx, func(string) snapshotstore.Source { return localStoreSource{w.cfg.Objects} })
+		}
+		if err == nil {
 			err = d.runSandbox(ctx)
 		}
 		return err == nil
@@ -75,6 +81,30 @@ func (w Workbench) Run(ctx context.Context, o drill.Order) (err error) {
 		reason = w.cfg.Redact(reason, m.Secrets)
 	}
 	return errors.New(reason)
+}
+
+// borrowImages lets the sandbox use the node's unpacked layers. A restore drill does not, because it has to prove the images of the backup.
+func (d *drillRun) borrowImages(ctx context.Context, images *rootfs.Store) error {
+	packages := inside.PackagesIn(d.cfg.Scratch.drillDataDir())
+	if err := os.MkdirAll(packages, inside.PackagesMode); err != nil {
+		return err
+	}
+	for _, m := range d.input.Members {
+		for _, pkg := range m.Spec.Spec.Packages() {
+			id, err := snapshotstore.ParseID(pkg)
+			if err != nil {
+				return err
+			}
+			hasLayers, err := images.UnpackImageFor(ctx, packages, id, rootfs.OwnersFor(m.Spec.Spec.User, m.Spec.Spec.Launch))
+			if err != nil {
+				return fmt.Errorf("%s: %w", m.Spec.Service, err)
+			}
+			if hasLayers {
+				d.borrowed, d.layers = append(d.borrowed, pkg), rootfs.LayersIn(images.Dir)
+			}
+		}
+	}
+	return nil
 }
 
 // Clear deletes what a sandbox has left, except for what it hands over, and the images, which the next one may need too. A Run that succeeds calls it.

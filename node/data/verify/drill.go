@@ -18,6 +18,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/activate/image/rootfs"
 	"github.com/isonomia-mesh/isonomia/activate/programs"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/model/drills"
@@ -47,6 +48,9 @@ type drillRun struct {
 	report drill.Report
 	began  time.Time
 	send   func(drill.Message)
+
+	borrowed []string // the images that are unpacked in layers
+	layers   string   // the node's directory of layers, if the sandbox uses it
 }
 
 // Drill runs the restore drill that the leader has ordered, and passes its progress to tell.
@@ -237,7 +241,8 @@ func (d *drillRun) fetchSnapshotsAndPackages(ctx context.Context, from drill.Sou
 		if err := d.fetchTrees(ctx, store, from(m.Spec.CustodyKey()), what, m.Snapshot.Facts, m.Snapshot.ID); err != nil {
 			return err
 		}
-		if err := d.fetchTrees(ctx, store, from(""), "the package of "+m.Spec.Service, m.Spec.Spec.Packages()...); err != nil {
+		packages := slices.DeleteFunc(m.Spec.Spec.Packages(), func(pkg string) bool { return slices.Contains(d.borrowed, pkg) })
+		if err := d.fetchTrees(ctx, store, from(""), "the package of "+m.Spec.Service, packages...); err != nil {
 			return err
 		}
 	}
@@ -313,6 +318,9 @@ func (d *drillRun) sandboxSpec() sandbox.Spec {
 	}
 	for _, dir := range state.SortedKeys(dirs) {
 		spec.Shared = append(spec.Shared, sandbox.Shared{From: d.cfg.Scratch.drillDataDir(), At: dir})
+	}
+	if d.layers != "" {
+		spec.Shared = append(spec.Shared, sandbox.Shared{From: d.layers, At: rootfs.LayersIn(inside.PackagesIn(d.input.Dir)), ReadOnly: true})
 	}
 	spec.Hosts = state.SortedKeys(hosts)
 	return spec

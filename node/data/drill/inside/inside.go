@@ -44,7 +44,14 @@ const (
 	keeperStartTimeout = time.Minute
 	// drillDeadlineMultiplier multiplies the services' deadlines, because a drill runs at a lower priority than all other work.
 	drillDeadlineMultiplier = 2
+
+	packagesDir = "packages"
+	// PackagesMode is the mode of the directory PackagesIn.
+	PackagesMode = 0o711
 )
+
+// PackagesIn returns the directory of the unpacked packages in a sandbox's data directory.
+func PackagesIn(dir string) string { return filepath.Join(dir, packagesDir) }
 
 // Agent has the operations on instances that a drill borrows from package agent.
 type Agent struct {
@@ -195,7 +202,7 @@ func (c *sandboxDrill) tell(stage drill.Stage, what string) {
 }
 
 func (c *sandboxDrill) setUp(ctx context.Context) (err error) {
-	for dir, mode := range map[string]os.FileMode{"packages": 0o711, "state": 0o755, "run": 0o755, "logs": 0o755, "stage": 0o700, "modules": 0o700} {
+	for dir, mode := range map[string]os.FileMode{packagesDir: PackagesMode, "state": 0o755, "run": 0o755, "logs": 0o755, "stage": 0o700, "modules": 0o700} {
 		if err := os.MkdirAll(filepath.Join(c.Dir, dir), mode); err != nil {
 			return err
 		}
@@ -219,7 +226,7 @@ func (c *sandboxDrill) setUp(ctx context.Context) (err error) {
 	damaged := func(context.Context, string, snapshotstore.FetchOptions) error {
 		return activate.Untried(errors.New("this node's disk has corrupted the drill's temporary copy of the backup"))
 	}
-	c.node = Node{Dir: c.Dir, Packages: filepath.Join(c.Dir, "packages"), Allowed: c.Allowed, Keeper: k, Secrets: secrets, State: c.state,
+	c.node = Node{Dir: c.Dir, Packages: PackagesIn(c.Dir), Allowed: c.Allowed, Keeper: k, Secrets: secrets, State: c.state,
 		States: data.New(data.Config{Node: NodeID, Objects: c.store, Fetch: damaged, Log: slog.New(slog.DiscardHandler)})}
 	c.agent = c.newAgent(c.node)
 	return c.setUpDNSNames(ctx)

@@ -39,7 +39,7 @@ func changeRoot(spec Spec) error {
 	if err != nil {
 		return err
 	}
-	shared, trees := append(slices.Clone(spec.Shared), Shared{self, executablePath}), []int{}
+	shared, trees := append(slices.Clone(spec.Shared), Shared{From: self, At: executablePath}), []int{}
 	for _, s := range shared {
 		tree, err := unix.OpenTree(unix.AT_FDCWD, s.From, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 		if err != nil {
@@ -54,7 +54,11 @@ func changeRoot(spec Spec) error {
 		return fmt.Errorf("leave the machine's root directory: %w", err)
 	}
 	for i, s := range shared { // attach only after the pivot, when no symlink can lead to the host's files
-		if err := attachMount(trees[i], s.At); err != nil {
+		err := attachMount(trees[i], s.At)
+		if err == nil && s.ReadOnly {
+			err = remountReadOnly(s.At)
+		}
+		if err != nil {
 			return &fs.PathError{Op: "share", Path: s.At, Err: err}
 		}
 	}

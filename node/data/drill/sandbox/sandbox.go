@@ -40,7 +40,10 @@ type Spec struct {
 }
 
 // Shared is a host directory that is mounted into the sandbox. Changes to it are kept.
-type Shared struct{ From, At string }
+type Shared struct {
+	From, At string
+	ReadOnly bool
+}
 
 func init() { runner.Work(setupSubcommand, setUpAndExec) }
 

@@ -80,7 +80,7 @@ func TestNothingLeadsOut(t *testing.T) {
 	input, err := json.Marshal(production{dir, port.Addr().String(), hosts})
 	must(err)
 
-	spec := Spec{Work: "meddle", Timeout: time.Minute, Dir: t.TempDir(), Shared: []Shared{{shared, "/elsewhere"}}, Hosts: hosts}
+	spec := Spec{Work: "meddle", Timeout: time.Minute, Dir: t.TempDir(), Shared: []Shared{{From: shared, At: "/elsewhere"}}, Hosts: hosts}
 	must(Run(t.Context(), spec, strings.NewReader(string(input)), nil))
 	for _, path := range []string{filepath.Join(dir, "file"), filepath.Join(shared, "seen")} {
 		if text, err := os.ReadFile(path); string(text) != "orders" {
