@@ -271,7 +271,7 @@ func checkWorkerHasNothing(shop volumeProject, worker *Node) {
 	}
 }
 
-func trackInGit(t *testing.T, dir string, paths ...string) {
+func trackInGit(t testing.TB, dir string, paths ...string) {
 	t.Helper()
 	if out, err := exec.CommandContext(t.Context(), "sh", append([]string{"-ec", `cd "$0"; git init -q; git add -- "$@"`, dir}, paths...)...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -24,7 +24,7 @@ cp "$here/entrypoint" server
 chmod 1777 server/var/run/postgresql
 printf 'root:x:0:0::/:/bin/sh\npostgres:x:999:999::/var/lib/postgresql:/bin/sh\n' >server/etc/passwd
 layer server /usr/bin/setpriv /usr/share/zoneinfo/UTC $(ls -d $share/* | grep -v '/man$\|/extension$') $share/extension/plpgsql* \
-  $(for p in postgres initdb pg_ctl pg_isready pg_dump pg_dumpall pg_basebackup pg_checksums pg_controldata pg_rewind; do echo $pg/bin/$p; done) \
+  $(for p in postgres initdb pg_ctl pg_isready pg_dump pg_restore pg_dumpall pg_basebackup pg_checksums pg_controldata pg_rewind; do echo $pg/bin/$p; done) \
   $(for l in plpgsql dict_snowball libpqwalreceiver; do echo $pg/lib/$l.so; done)
 # An extension that no node has.
 cp $pg/lib/fuzzystrmatch.so server$pg/lib/own.so
