@@ -24,7 +24,7 @@ var textsNotForCompose = map[string][]string{
 	"they are for types of services that only HCL has": {"activate/modules/mysql/", "activate/modules/postgresql/", "activate/modules/sqlite/", "activate/modules/dbserver/",
 		"model/plan/rights.go", "model/plan/collations.go:checkLocale", "model/plan/diff/rights.go", "model/types/postgresql_settings.go"},
 	"they are for programs outside containers": {"activate/process/causes.go:listensElsewhere", "activate/process/container.go:suggestContainer", "activate/process/identity.go",
-		"node/agent/rights.go", "node/session/target.go", "node/build/", "node/client/source/builds.go", "node/client/ignored.go"},
+		"node/agent/rights.go", "node/session/target.go", "node/build/", "node/client/source/builds.go", "node/client/ignored.go", "model/previews/network.go:CheckNetwork"},
 	"they are about settings that the translation never writes, or always": {"activate/image/volumes/layout.go:Check", "model/plan/compose.go:files", "model/plan/connection.go:evaluateSelfStateDir",
 		"model/plan/exposure.go", "model/plan/placement.go:unstick", "model/plan/ports.go:takeAssigned",
 		"model/plan/ports.go:checkSockets", "model/plan/virtual.go:warnOfRestartForPublicAddress"},
@@ -33,7 +33,7 @@ var textsNotForCompose = map[string][]string{
 }
 
 // notAdvice matches SQL, texts that name HCL as such, and other uses of the same words.
-var notAdvice = regexp.MustCompile(`\b(SELECT|UPDATE|FROM)\b|\bHCL\b|firewall blocks|the blocks that|no longer in the model|not in the model any more|having %s = `)
+var notAdvice = regexp.MustCompile(`\b(SELECT|UPDATE|FROM|SET)\b|\bHCL\b|firewall blocks|the blocks that|no longer in the model|not in the model any more|having %s = `)
 
 // TestComposeUsersGetNoHCL reads all texts of the product. Advice in HCL must be the last argument of InLanguage, which has a form for Compose beside it.
 func TestComposeUsersGetNoHCL(t *testing.T) {

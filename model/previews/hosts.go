@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/isonomia-mesh/isonomia/internal/startup"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -82,11 +81,11 @@ func (n Naming) Check(host string) error {
 }
 
 // mentionPattern matches a name with dots, which may be escaped as in a regular expression. It skips the escapes of a URL.
-var mentionPattern = startup.LazyRegexp(`%[0-9A-Fa-f]{2}|[A-Za-z0-9-]+(\\?\.[A-Za-z0-9-]+)+`)
+var mentionPattern = regexp.MustCompile(`%[0-9A-Fa-f]{2}|[A-Za-z0-9-]+(\\?\.[A-Za-z0-9-]+)+`)
 
 // InText returns a text with the copy's names wherever it mentions one of Hosts.
 func (n Naming) InText(text string) string {
-	return mentionPattern().ReplaceAllStringFunc(text, func(written string) string {
+	return mentionPattern.ReplaceAllStringFunc(text, func(written string) string {
 		host := strings.ToLower(strings.ReplaceAll(written, `\`, ""))
 		var own string
 		switch label, _, _ := strings.Cut(host, "."); {
