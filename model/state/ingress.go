@@ -29,7 +29,7 @@ type Ingress struct {
 	// ApproveHosts is the path, with any query, at which the ingress asks its service whether to serve a host that no ingress names. Since seventhRelease.
 	ApproveHosts string `cbor:"11,keyasint,omitempty" json:"approve_hosts,omitempty"`
 	// Workers counts only if Nodes is empty. Since eighthRelease.
-	Workers IngressWorkers `cbor:"12,keyasint,omitzero" json:"workers,omitzero"`
+	Workers IngressWorkers `cbor:"12,keyasint,omitempty" json:"workers,omitzero"`
 }
 
 // IngressWorkers keeps an ingress away from the workers on which its services may not run. The zero value admits all workers. It lists those that are
