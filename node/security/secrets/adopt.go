@@ -22,7 +22,7 @@ func NewestValue(secret state.Secret, managers [][]byte) (value []byte, ok bool)
 func (v *Vault) AdoptKeys(ctx context.Context, component string, keys [][32]byte) error {
 	v.granting.Lock()
 	defer v.granting.Unlock()
-	s, self := v.cfg.Replica.State(), v.cfg.Identity.ID
+	s := v.cfg.Replica.State()
 	managers, err := v.cfg.Keys(s.Cluster)
 	if err != nil {
 		return err
@@ -43,11 +43,10 @@ func (v *Vault) AdoptKeys(ctx context.Context, component string, keys [][32]byte
 	if len(cmds) == 0 {
 		return nil
 	}
-	next, err := v.newStateKey(s.Nodes.At(self).SealKey, self, component, number+1)
+	next, err := v.newStateKey(component, number+1)
 	if err != nil {
 		return err
 	}
-	next.Key.Readers = nil // add no readers: if another key has taken this number meanwhile, they would be added to that key
 	results, err := v.cfg.Replica.Propose(ctx, append(cmds, next)...)
 	for _, r := range results {
 		err = errors.Join(err, r.Err())

@@ -108,33 +108,40 @@ func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64
 	if err != nil {
 		return 0, err
 	}
-	sealTo := s.Nodes.At(node).SealKey
+	open := func(k state.StateKey) []byte {
+		return keyring.Keys(managers).Open(k.Managers, statePurpose(component, k.Number))
+	}
+	if have := s.Keys.At(component); len(have.Keys) == 0 || have.Exposed || open(have.Keys[len(have.Keys)-1]) == nil {
+		next, err := v.newStateKey(component, uint64(len(have.Keys))+1)
+		if err == nil {
+			index, err = v.keepKeys(ctx, next)
+		}
+		if err == nil {
+			s, err = v.cfg.Replica.Wait(ctx, index)
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
 	var cmds []state.Command
-	readable := false // the newest key
-	keys := s.Keys.At(component).Keys
-	for _, k := range keys {
-		what := statePurpose(component, k.Number)
-		key := keyring.Keys(managers).Open(k.Managers, what)
-		readable = key != nil
+	for _, k := range s.Keys.At(component).Keys {
+		key := open(k)
 		if key == nil || k.Readers[node] != nil {
 			continue
 		}
-		sealed, err := mesh.Seal(sealTo, what, key)
+		sealed, err := mesh.Seal(s.Nodes.At(node).SealKey, statePurpose(component, k.Number), key)
 		if err != nil {
 			return 0, err
 		}
 		cmds = append(cmds, state.KeepStateKey{Component: component, Key: state.StateKey{Number: k.Number, Readers: map[string][]byte{node: sealed}}})
 	}
-	if !readable || s.Keys.At(component).Exposed {
-		next, err := v.newStateKey(sealTo, node, component, uint64(len(keys))+1)
-		if err != nil {
-			return 0, err
-		}
-		cmds = append(cmds, next)
-	}
 	if len(cmds) == 0 {
 		return s.Index, nil
 	}
+	return v.keepKeys(ctx, cmds...)
+}
+
+func (v *Vault) keepKeys(ctx context.Context, cmds ...state.Command) (index uint64, err error) {
 	res, err := v.cfg.Replica.Propose(ctx, cmds...)
 	if err != nil {
 		return 0, err
@@ -145,12 +152,12 @@ func (v *Vault) Grant(ctx context.Context, node, component string) (index uint64
 	return res[0].Index, err
 }
 
-func (v *Vault) newStateKey(sealTo []byte, node, component string, number uint64) (c state.KeepStateKey, err error) {
-	what, key := statePurpose(component, number), make([]byte, 32)
+// newStateKey returns a key without readers. A new leader may not know yet that another key has this number, and readers would be added to that
+// key's record. They would then encrypt with a key that no other node has.
+func (v *Vault) newStateKey(component string, number uint64) (c state.KeepStateKey, err error) {
+	key := make([]byte, 32)
 	_, _ = rand.Read(key) // never fails (crypto/rand)
-	c = state.KeepStateKey{Component: component, Key: state.StateKey{Number: number, Readers: map[string][]byte{}}}
-	if c.Key.Managers, err = v.keyring().Seal(key, what); err == nil {
-		c.Key.Readers[node], err = mesh.Seal(sealTo, what, key)
-	}
+	c = state.KeepStateKey{Component: component, Key: state.StateKey{Number: number}}
+	c.Key.Managers, err = v.keyring().Seal(key, statePurpose(component, number))
 	return c, err
 }

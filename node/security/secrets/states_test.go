@@ -47,3 +47,33 @@ func TestRemovalReplacesStateKeys(t *testing.T) {
 		})
 	}
 }
+
+// laggingReplica is that of a new leader, which has not applied the end of the log yet.
+type laggingReplica struct {
+	*replica
+	known *state.State
+}
+
+func (r laggingReplica) State() *state.State { return r.known }
+
+func TestNewLeaderGrantsTheKeyThatItsPredecessorMade(t *testing.T) {
+	t.Parallel()
+	const component = "shop/db"
+	id, err := mesh.LoadIdentity(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, managers := &replica{&state.State{Version: state.StateVersion, Cluster: state.Cluster{ID: "c"}}}, [][]byte{make([]byte, 32)}
+	r.s.Nodes = r.s.Nodes.Set(id.ID, state.Node{ID: id.ID, Name: "n1", SealKey: id.SealPub, Server: true})
+	var v *Vault
+	for _, leader := range []Replica{r, laggingReplica{r, r.s}} {
+		v = New(Config{Identity: id, Replica: leader, Keys: func(state.Cluster) ([][]byte, error) { return managers, nil }})
+		if _, err := v.Grant(t.Context(), id.ID, component); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ofNode, err := v.openState(component, r.s.Keys.At(component).Keys[0])
+	if ofManagers := SnapshotKeys(r.s, managers, component); err != nil || len(ofManagers) != 1 || ofManagers[0] != *ofNode {
+		t.Errorf("the node has another key than the managers, who have %d: %v", len(ofManagers), err)
+	}
+}
