@@ -145,6 +145,19 @@ func TestStoppedStateGetsALastSnapshot(t *testing.T) {
 	}
 }
 
+func TestStoppedServiceCanBeSavedAfterItsNodeWasDown(t *testing.T) {
+	t.Parallel()
+	c := withRemote(t, "state {}")
+	adjust(t, c, state.KindStop, halt(true, "db"), nil)
+	node := c.S.NodeName(c.Instance("db").Node)
+	c.Down(node)
+	c.Up(node)
+	c.Settle()
+	if r := c.Instance("db"); !state.RestsWithData(c.S, r) {
+		t.Errorf("it is %s, and may run: %v", r.Phase, r.MayRun)
+	}
+}
+
 // Over missing data, no snapshot comes between an import and its restore.
 func TestRestoredImportIsRecovered(t *testing.T) {
 	t.Parallel()

@@ -186,7 +186,7 @@ func (t *tx) lose(node, why string) {
 			t.loseJob(r, why)
 		} else if r.Phase != Failed {
 			r.ServedIn = lastServedGeneration(t.s, r)
-			if r.Phase == Sleeping { // nothing of it runs
+			if r.Phase == Sleeping || r.Rests() && t.s.Version >= eighthRelease { // nothing of it runs
 				r.Claim, r.Epoch = 0, 0
 			}
 			r.Phase, r.Reason, r.Called = Lost, why, false
