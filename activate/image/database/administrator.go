@@ -35,8 +35,8 @@ func (s Server) AdmitAdministrator(password string) StartOptions {
 		return StartOptions{}
 	}
 	script := path.Join(administratorDir, "administrator.sql")
-	o := StartOptions{Files: map[string]string{script: fmt.Sprintf(
-		"SET sql_log_bin = 0;\nCREATE USER IF NOT EXISTS %[1]s IDENTIFIED BY '%[2]s';\nGRANT ALL ON *.* TO %[1]s WITH GRANT OPTION;\n", administratorAccount, passingAnyPolicy(password))}}
+	o := StartOptions{Files: map[string]string{script: unloggedSQL + fmt.Sprintf(
+		"CREATE USER IF NOT EXISTS %[1]s IDENTIFIED BY '%[2]s';\nGRANT ALL ON *.* TO %[1]s WITH GRANT OPTION;\n", administratorAccount, passingAnyPolicy(password))}}
 	if takesOptions {
 		o.Args = []string{"--init-file=" + script}
 	} else {

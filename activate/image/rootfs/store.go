@@ -132,7 +132,7 @@ func (s *Store) unpackLayers(pkg fs.FS, digests []string, owners Owners) (names 
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
 	}
-	if err := os.MkdirAll(filepath.Join(s.Dir, layersDir), 0o700); err != nil {
+	if err := os.MkdirAll(LayersIn(s.Dir), 0o700); err != nil {
 		return nil, err
 	}
 	open := func(id string) (fs.File, error) {
@@ -223,7 +223,7 @@ func createDirAtomically(dir string, fill func(fresh string) error) error {
 
 // Unused returns the directories of the layers that no package uses. The packages in without do not count as users.
 func (s *Store) Unused(without ...string) ([]string, error) {
-	layers, err := os.ReadDir(filepath.Join(s.Dir, layersDir))
+	layers, err := os.ReadDir(LayersIn(s.Dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

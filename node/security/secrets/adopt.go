@@ -2,7 +2,6 @@ package secrets
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -47,12 +46,9 @@ func (v *Vault) AdoptKeys(ctx context.Context, component string, keys [][32]byte
 	if err != nil {
 		return err
 	}
-	results, err := v.cfg.Replica.Propose(ctx, append(cmds, next)...)
-	for _, r := range results {
-		err = errors.Join(err, r.Err())
-	}
+	index, err := v.keepKeys(ctx, append(cmds, next)...)
 	if err == nil {
-		_, err = v.cfg.Replica.Wait(ctx, results[0].Index)
+		_, err = v.cfg.Replica.Wait(ctx, index)
 	}
 	return err
 }
